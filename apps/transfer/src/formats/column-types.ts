@@ -67,6 +67,8 @@ export class NumericColumns {
   readonly #header: readonly string[]
   readonly #candidates: Set<number>
   readonly #filled = new Set<number>()
+  /** The columns with a comma that cannot be a thousands separator. */
+  readonly #withDecimalComma = new Set<number>()
 
   constructor(header: readonly string[], candidates: readonly number[]) {
     this.#header = header
@@ -78,6 +80,7 @@ export class NumericColumns {
       if (!fields[index]) continue
       if (looksNumeric(fields[index])) this.#filled.add(index)
       else this.#candidates.delete(index)
+      if (/,(?!\d{3} *$)/.test(fields[index])) this.#withDecimalComma.add(index)
     }
   }
 
@@ -86,7 +89,7 @@ export class NumericColumns {
     if (found.length === 0) return []
     const types = found
       .slice(0, 20)
-      .map((index) => `${this.#header[index].trim()}:number`)
+      .map((index) => `${this.#header[index].trim()}:${this.#withDecimalComma.has(index) ? 'decimal-comma' : 'number'}`)
       .join(',')
     const argument = /^[\w:,.-]+$/.test(types) ? types : `'${types.replaceAll("'", "'\\''")}'`
     return [`numbers are stored as text; to store them as numbers, import the file with --types ${argument}`]

@@ -97,6 +97,13 @@ for (const [name, content, expected, flags = '--key id', says = /imported/] of [
     /^imported [^\n]*\n$/,
   ],
   ['german.csv', 'id;n\n7;-2,5\n', { 7: '{"id":"7","n":-2.5}' }, '--key id --types n:decimal-comma'],
+  [
+    'commas.csv',
+    'id;n;m\n7;2,5;1,234\n',
+    { 7: '{"id":"7","n":"2,5","m":"1,234"}' },
+    undefined,
+    /--types n:decimal-comma,m:number\n/,
+  ],
   ['headerless.csv', '\ufeff7;Ada\r\n', ada, '--key id --columns id,name'],
   ['renamed.csv', 'Nr,Vorname\n7,Ada\n', ada, '--key id --columns id,name --header-line 1'],
   ['no-header.csv', '6,Bob\n7,Ada\n', { '0000000001': 'Ada' }, '--key {row} --value Bob', /has a number; .*--columns/],
