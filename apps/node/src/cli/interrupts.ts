@@ -85,10 +85,12 @@ export class Interrupts {
   /**
    * Lets a command under nohup go on after a logout. Node undoes what nohup does to SIGHUP, so the sign is the one that
    * remains: no stream is a terminal, and the output goes to files.
+   *
+   * A command that reads a pipe must still stop. The hangup may end the pipe's writer, which looks like the end of the data.
    */
-  outliveLogout(): void {
+  outliveLogout({ readsInput = false } = {}): void {
     const isFile = (fd: number): boolean => fstatSync(fd).isFile() || fstatSync(fd).isCharacterDevice()
-    this.#isDetached = ![0, 1, 2].some((fd) => isatty(fd)) && isFile(1) && isFile(2)
+    this.#isDetached = ![0, 1, 2].some((fd) => isatty(fd)) && isFile(1) && isFile(2) && (!readsInput || isFile(0))
     if (!this.#isDetached) return
     this.#source?.on('SIGHUP', () => {
       this.#hasOutlivedHangup = true

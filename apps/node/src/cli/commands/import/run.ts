@@ -34,8 +34,8 @@ const flagsOf: Readonly<Record<string, readonly ImportFormat[]>> = {
 
 export async function importSource(context: Context): Promise<number> {
   const { args, folder, interrupts } = context
-  interrupts.outliveLogout()
   const name = args.operand(0) as string
+  interrupts.outliveLogout({ readsInput: name === '-' })
   const path = resolve(folder, name)
   const format = await importFormatOf(name, path, args.text('format'))
   refuseFlags(context, format)
