@@ -34,12 +34,22 @@ async function onServer(target: Target): Promise<string[]> {
   try {
     const { keyspace = {}, server = {} } = await target.stats()
     const lines = Object.entries(keyspace as object).map(([name, value]) => `${name}:${value}`)
-    const services = (server as Record<string, string>).orbitkv_services?.match(/\w+/g) ?? []
-    return [...otherDatabases(lines.join('\n'), 0), ...services.map((name) => `the ${name} data`)]
+    const facts = server as Record<string, string>
+    const services = facts.orbitkv_services?.match(/\w+/g) ?? []
+    return [...otherDatabases(lines.join('\n'), 0), ...services.map((name) => `the ${name} data`), ...unseen(facts)]
   } catch (error) {
     if (!hasCode(error, 'cli.server_error') && !hasCode(error, 'cli.server_password')) throw error
-    return ['any databases other than 0, and etcd, actors or orders data (this user may not run INFO)']
+    return ['any databases other than 0, typed keyspaces, and etcd, actors or orders data (this user may not run INFO)']
   }
+}
+
+/** INFO covers only the shards that one node leads, and before 0.10.0 it says nothing about typed keyspaces. */
+function unseen(facts: Readonly<Record<string, string>>): string[] {
+  if (facts.orbitkv_version === undefined) return []
+  if (facts.orbitkv_shards_total !== undefined && facts.orbitkv_shards !== facts.orbitkv_shards_total)
+    return ['any typed keyspaces, and any keys of other databases on other nodes']
+  if (facts.orbitkv_has_typed_keyspaces === undefined) return ['any typed keyspaces']
+  return facts.orbitkv_has_typed_keyspaces === '1' ? ['the typed keyspaces'] : []
 }
 
 function inDirectory(path: string, shards: readonly FolderTarget[]): string[] {

@@ -1,6 +1,7 @@
 /** INFO: sections of `name:value` lines, with the names that monitoring tools expect. Fields that do not apply are omitted. */
 
 import { formatBytes, snakeCase } from '@orbitkv/base'
+import { keyspaceTable } from '@orbitkv/engine'
 import type { Durations } from '@orbitkv/metrics'
 import { databaseCount, redisKeyspace } from '../collections/keyspaces.ts'
 import type { Call, CommandSpec } from '../core/command.ts'
@@ -80,6 +81,9 @@ function server(call: Call): Lines {
     orbitkv_shards: server.ledShards.length,
     orbitkv_shards_total: server.clusterMap().slots.shards.length,
     orbitkv_services: server.services.join(','),
+    orbitkv_has_typed_keyspaces: Number(
+      server.ledShards.some(({ databases }) => databases.base.count(keyspaceTable.store.directory) > 0),
+    ),
     redis_git_sha1: '00000000',
     redis_git_dirty: 0,
     redis_build_id: 0,

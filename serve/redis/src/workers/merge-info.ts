@@ -6,7 +6,7 @@
 /** Counters that each shard or worker keeps separately. */
 const summed =
   /^(orbitkv_shards|connected_clients|cluster_connections|blocked_clients|clients_in_timeout_table|pubsub\w*|mem_clients_normal|used_memory_dataset|rdb_changes_since_last_save|aof_current_size|log_(revision|segments|syncs)|disk_bytes|total_(?!system)\w+|instantaneous_\w+|rejected_connections|cut_connections|expired_keys|evicted_keys|keyspace_(hits|misses)|turns(_withheld)?|acl_access_denied_\w+|rate_limited_commands)$/
-const largest = /^(client_recent_max_\w+|event_loop_lag_usec|write_duration_p99_usec)$/
+const largest = /^(orbitkv_has_typed_keyspaces|client_recent_max_\w+|event_loop_lag_usec|write_duration_p99_usec)$/
 /** Status fields, whose value is `ok` or `err`. */
 const status = /_status$/
 /** Lines whose value is a list of `name=number` fields. A shard omits the lines for which it has no data. */
