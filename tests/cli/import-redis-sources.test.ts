@@ -12,6 +12,7 @@ import { RawClient } from '../redis/resp.ts'
 import { startRealRedis } from '../redis/servers.ts'
 import { temporaryFolder } from '../support/files.ts'
 import { launcher } from '../support/orbit.ts'
+import { freePort } from '../support/ports.ts'
 import { cleanEnvironment, nodeFlags } from '../support/process.ts'
 import { eventually } from '../support/wait.ts'
 import { type Command, textOf, textsOf } from './redis-contents.ts'
@@ -132,6 +133,21 @@ test(
   },
 )
 
+test('a node of a Redis Cluster is refused by an export, and named by a scan', needing('Redis 7.0'), async (t) => {
+  const busPorts = [await freePort(), await freePort()]
+  const [one, two] = await Promise.all(
+    busPorts.map((port) => start(t, 'Redis 7.0', '--cluster-enabled', 'yes', '--cluster-port', String(port))),
+  )
+  await one.run(['CLUSTER', 'ADDSLOTSRANGE', 0, 8191])
+  await two.run(['CLUSTER', 'ADDSLOTSRANGE', 8192, 16_383], ['CLUSTER', 'MEET', '127.0.0.1', one.port, busPorts[0]])
+  await eventually(async () => textOf(await one.client.call('CLUSTER', 'INFO')).includes('state:ok') || undefined)
+  await one.run(['SET', 'b', 1])
+  const orbit = (...args: string[]) => runInProcess([...args, '--url', one.url], { folder: temporaryFolder(t).path })
+  assert.match((await orbit('export', 'part.csv')).stderr, /Redis Cluster.*cli\.server_partial/)
+  const { code, stdout, stderr } = await orbit('scan', '--keys-only')
+  assert.deepEqual([code, stdout, /one node of a Redis Cluster/.test(stderr)], [0, 'b\n', true])
+})
+
 test('an import under nohup goes on after a hangup, and still cuts over', needing('Redis 7.0'), async (t) => {
   const source = await start(t, 'Redis 7.0')
   const target = await startTarget(t)
@@ -150,4 +166,23 @@ test('an import under nohup goes on after a hangup, and still cuts over', needin
   child.kill('SIGTERM')
   assert.deepEqual(await exited, [0, null])
   assert.match(output(), /^verified: 1 key/m)
+})
+
+test('an import from a pipe stops at a hangup, which may have cut its input short', async (t) => {
+  const folder = temporaryFolder(t).path
+  const target = await startTarget(t)
+  const args = [...nodeFlags, launcher, 'import', '-', '--format', 'csv', '--key', 'id', '--url', target.url]
+  const child = spawn(process.execPath, args, {
+    cwd: folder,
+    env: cleanEnvironment(),
+    stdio: ['pipe', 'ignore', 'ignore'],
+  })
+  const exited = once(child, 'exit')
+  t.after(() => child.kill('SIGKILL'))
+  child.stdin.write(`id,name\n${Array.from({ length: 1000 }, (_, id) => `${id},whole\n`).join('')}1000,cut sh`)
+  await eventually(async () => textsOf(await target.client.call('KEYS', '999'))[0])
+  child.kill('SIGHUP')
+  child.stdin.end()
+  assert.deepEqual(await exited, [null, 'SIGHUP'])
+  assert.deepEqual(textsOf(await target.client.call('KEYS', '1000')), [])
 })

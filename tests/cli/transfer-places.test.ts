@@ -42,6 +42,9 @@ async function succeed(...args: string[]): Promise<string> {
 const exportOf = async (place: readonly string[], ...range: string[]): Promise<Exported[]> =>
   parse(await succeed('export', '-', '--format', 'ndjson', ...place, ...range))
 
+const omissionsOf = async (place: readonly string[]): Promise<string> =>
+  JSON.parse(await succeed('export', 'none.csv', '--force', '--limit', '1', '--json', ...place)).notes.join()
+
 const tomorrow = Date.now() + 86_400_000
 const many = (prefix: string, length: number): Exported[] =>
   Array.from({ length }, (_, id) => ({
@@ -143,6 +146,7 @@ async function checkOtherTransfers(t: TestContext, place: readonly string[], url
   write('typed.ndjson', [...many('typed', 1200), { key: 'large', value: 'x'.repeat(MiB + 1) }])
   const flags = ['--key-codec', 'utf8', '--on-error', 'skip', ...keyspace(urls[0])]
   assert.match(await succeed('import', 'typed.ndjson', ...flags), /1,200 of 1,201.*1 rejected/s)
+  assert.match(await omissionsOf(place), /typed keyspaces/)
   for (const url of urls) assertSame(await exportOf(keyspace(url)), many('typed', 1200), 60_000)
   const source = await startTarget(t)
   write('source.ndjson', many('source', 300))
@@ -193,17 +197,28 @@ test('several workers', async (t) => {
   assert.match((await orbit('stats', ...server(started.port))).stdout, /keys=9501,/)
   await succeed('verify', ...server(started.port))
   await checkBackup('two', server(started.port))
+  assert.equal(await omissionsOf(server(started.port)), '')
   await checkOtherTransfers(t, server(started.port), [started.listeners.http.url])
 })
 
-test('a port that lists only the shards of one worker is refused', async (t) => {
+test('a port that lists only the shards of one worker is refused by an export, and named by a scan', async (t) => {
   const started = await serve(t, 'scoped', ['--workers', '2', '--shards', '2'], { ORBIT_REDIS_COMPATIBLE: 'true' })
   await importMain(server(started.port))
   assertSame(await exportOf(server(started.port)), oracle.records)
+  const keys: string[] = []
   for (const port of workerPorts(started)) {
-    for (const command of [['export', '-', '--format', 'csv'], ['scan'], ['scan', '--reverse']])
-      assert.match((await orbit(...command, ...server(port))).stderr, /redis\.port.*cli\.server_partial/)
+    assert.match(
+      (await orbit('export', '-', '--format=csv', ...server(port))).stderr,
+      /redis\.port.*cli\.server_partial/,
+    )
+    const { code, stdout, stderr } = await orbit('scan', '--keys-only', ...server(port))
+    assert.deepEqual([code, /only a part of the keys.*redis\.port/.test(stderr)], [0, true])
+    keys.push(...stdout.trimEnd().split('\n'))
   }
+  assert.deepEqual(
+    keys.sort(),
+    oracle.records.map(({ key }) => key),
+  )
 })
 
 test('an import into a directory saves no progress behind a refused batch', async () => {

@@ -7,8 +7,8 @@
  * Keys are read with SCAN. OrbitKV scans each shard in key order, so the shards are merged as a stream. For other
  * servers, and for reverse scans, the keys are first collected and sorted, up to `sortedKeysMax`.
  *
- * Invariant: a scan that ends without an error has read every shard. The shards are counted by following SCAN's own
- * cursors, because INFO counts only those that one node leads.
+ * Invariant: a scan that ends without an error or a call of `onPartial` has read every shard. The shards are counted by
+ * following SCAN's own cursors, because INFO counts only those that one node leads.
  */
 
 import type { OrbitError } from '@orbitkv/base'
@@ -37,6 +37,8 @@ export class ServerTarget implements Target {
   readonly label: string
   readonly valueBytesMax = undefined
   keysLeftOut = 0
+  /** If set, a port that lists only a part of the keys is reported here and scanned, instead of being refused. */
+  onPartial: ((message: string) => void) | undefined
   readonly #link: ServerLink
   readonly #clock: Clock
   #kind: Promise<ServerKind> | undefined
@@ -161,9 +163,13 @@ export class ServerTarget implements Target {
 
   async #found(range: ScanRange): Promise<AsyncIterable<readonly Found[]>> {
     const { isOrbit, isWorkerPort, isCluster } = await this.#kindOfServer()
-    if (isWorkerPort) throw this.#workerPortError()
-    if (!isOrbit && isCluster) await this.#refuseOtherPrimaries()
-    const isSorted = range.reverse === true || !isOrbit
+    let partial = isWorkerPort ? this.#workerPortError() : undefined
+    if (!isOrbit && isCluster) partial = await this.#clusterNodeError()
+    if (partial !== undefined) {
+      if (this.onPartial === undefined) throw partial
+      this.onPartial(partial.message)
+    }
+    const isSorted = range.reverse === true || !isOrbit || isWorkerPort
     return this.#link.found(isSorted ? this.#sortedKeys(range) : this.#mergedKeys(range), range)
   }
 
@@ -200,11 +206,11 @@ export class ServerTarget implements Target {
     return cliErrors.server_partial({ url: this.label, what: 'the port of one worker', advice })
   }
 
-  async #refuseOtherPrimaries(): Promise<void> {
+  async #clusterNodeError(): Promise<Error | undefined> {
     const info: Reply = (await this.#link.ask('CLUSTER', 'INFO')) ?? ''
-    if (Number(infoField(this.#link.text(info), 'cluster_size') ?? 1) <= 1) return
+    if (Number(infoField(this.#link.text(info), 'cluster_size') ?? 1) <= 1) return undefined
     const advice = 'use a server that has all of them'
-    throw cliErrors.server_partial({ url: this.label, what: 'one node of a Redis Cluster', advice })
+    return cliErrors.server_partial({ url: this.label, what: 'one node of a Redis Cluster', advice })
   }
 
   async *#sortedKeys(range: ScanRange): AsyncGenerator<readonly Keyed[]> {

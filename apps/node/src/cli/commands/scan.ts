@@ -1,6 +1,7 @@
 /** `orbit scan`: prints entries in key order, one per line. */
 
 import { jsonFromBytes, textFromBytes } from '@orbitkv/transfer/basics'
+import { ServerTarget } from '@orbitkv/transfer/targets'
 import { counted } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
@@ -13,6 +14,7 @@ export async function scan(context: Context): Promise<number> {
   const keysOnly = args.on('keys-only')
   const range = { ...rangeOf(args, encoding), reverse: args.on('reverse'), keysOnly }
   await withTarget(context, 'read', async (target) => {
+    if (target instanceof ServerTarget) target.onPartial = (note) => notes.line(json ? JSON.stringify({ note }) : note)
     for await (const page of target.pages(range)) {
       for (const { key, value } of page) {
         const line = json
