@@ -108,6 +108,7 @@ const readChecks: Checks<Members<Reads>, Reads> = {
   },
   async getMany(reads) {
     assert.deepEqual(await reads.getMany(['c1', 'z', 'a1']), [user('Cork'), undefined, user('Ayr')])
+    await assert.rejects(reads.getMany(undefined as never), { code: /bad_argument$/ })
   },
   async has(reads) {
     assert.deepEqual([await reads.has('a2'), await reads.has('z')], [true, false])

@@ -63,6 +63,7 @@ test('a mistake is refused in every place, and creates no directory', async (t) 
   await assert.rejects(openDatabase(url, { readOnly: true }), { code: 'store.bad_argument' })
   for (const where of ['127.0.0.1:8080', '', undefined])
     await assert.rejects(openDatabase(where as string), { code: 'store.bad_argument' })
+  await assert.rejects(openDatabase(new URL(url) as never), { message: /a string, not a URL object/ })
   assert.deepEqual([path, '127.0.0.1:8080'].filter(existsSync), [])
 })
 

@@ -87,6 +87,7 @@ export async function openDatabase(
     const handle = await openHandle(where, options)
     return databaseOn(handle, () => handle.close())
   }
+  if (where instanceof URL) throw badArgument('the database', 'a string', 'a URL object')
   if (Object(where).isStrict !== true) {
     const found = typeof Object(where).keyspace === 'function' ? 'one without strict' : String(where)
     throw badArgument('the database', 'a directory, URLs, or a store or client with strict: true', found)

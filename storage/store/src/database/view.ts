@@ -66,7 +66,7 @@ function forward({ prototype }: typeof View, methods: Record<string, Signature>)
       const { attempt } = this
       if (args[argumentCount] !== undefined) checkKnownOptions(args[argumentCount], known, name, true)
       if (attempt !== undefined) {
-        attempt.reads += name === 'getMany' ? (args[0] as unknown[]).length : 1
+        attempt.reads += name === 'getMany' && Array.isArray(args[0]) ? args[0].length : 1
         checkCount(attempt.reads, 'reads')
       }
       // The store has an asynchronous form of each read, and the client has aliases for most of them.
