@@ -105,9 +105,8 @@ function deleteRoute(router: Router): Route {
 /** A partial body would replace the whole value (RFC 9110, section 14.5). Some uploaders name a range that covers it all. */
 function refusePartialBody(range: string | undefined, bodyBytes: number): void {
   if (range === undefined) return
-  const [, last, total] = /^bytes[ =](?:0-(-?\d+)|\*)\/(\d+|\*)$/i.exec(range) ?? []
-  const isWhole = last === undefined ? total === '0' : Number(last) === bodyBytes - 1
-  if (isWhole && (total === '*' || Number(total) === bodyBytes)) return
+  const [, first = 0, total = bodyBytes] = /^\s*(?:bytes[ =]?)?(?:(\d+)-[-\d]*|\*)(?:\/(\d+))?/i.exec(range) ?? []
+  if (Number(first) === 0 && Number(total) === bodyBytes) return
   throw httpErrors.bad_request({ problem: 'Content-Range names only a part of the value; send the whole value' })
 }
 
