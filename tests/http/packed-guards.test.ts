@@ -159,3 +159,13 @@ test('the records of requests, which feed the metrics and traces, and the audit 
   })
   assert.deepEqual(seen.batch, { isWrite: true, keys: { key: 'a1' }, operationCount: 1, status: 200, deleted: ['a2'] })
 })
+
+test('writes that each fit a low limit on bodies succeed together, beside one that does not fit', async (t) => {
+  const { db } = (await start(t, 8, { limits: { bodyBytesMax: 65_536 } })).admin
+  const write = (length: number, at: number) => db.batch().put(`k${at}`, 'x'.repeat(length)).commit()
+  const outcomes = await Promise.allSettled([100_000, ...new Array(10).fill(10_000)].map(write))
+  assert.deepEqual(
+    outcomes.map((outcome) => (outcome.status === 'rejected' ? outcome.reason.code : outcome.status)),
+    ['http.body_too_large', ...new Array(10).fill('fulfilled')],
+  )
+})

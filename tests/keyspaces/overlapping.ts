@@ -51,7 +51,7 @@ export async function runOverlapping(
     const email = isLone ? `${other}${number % 2}` : `own ${key}${number % 2}`
     const user = { email, city: random.pick(cities), visits: number }
     const step = random.pick([undefined, 2, -3, 0.5, 2 ** 32, 2 ** 53 - 1, 7n])
-    const note = random.pick([number, 'text', { long: 'x'.repeat(300) }, null, 5n])
+    const note = random.pick([number, 'text', { long: 'x'.repeat(5000) }, null, 5n])
     const done = (): string => 'done'
     return random.pick<() => Promise<unknown>>([
       () => users.put(key, user).then(done),

@@ -86,7 +86,7 @@ test('queued merges share one read and one request, and each has its own result 
   const watch = users.watch()
   await watch.ready
   const change = t.mock.fn(visit)
-  const numbers = Array.from({ length: 40 }, (_, at) => at + 1)
+  const numbers = Array.from({ length: 32 }, (_, at) => at + 1)
   let results: unknown[] = []
   const merges = async (): Promise<void> => {
     results = await Promise.all(numbers.map(async () => (await users.merge('ann', change))?.visits))

@@ -5,7 +5,7 @@ import { test } from 'node:test'
 import { realClock } from '@orbitkv/runtime'
 import { ContestedKeys } from '@orbitkv/store'
 import { u64, utf8 } from 'orbitkv'
-import { openPlace, placeNames } from './places.ts'
+import { interceptRequests, openPlace, placeNames } from './places.ts'
 
 const definition = { key: utf8, value: u64 }
 
@@ -38,6 +38,46 @@ for (const place of placeNames) {
     })
   }
 }
+
+for (const how of ['increment', 'merge'] as const) {
+  test(`a transaction gets its turn beside calls of ${how} that do not await each other`, async (t) => {
+    const { db, other } = await openPlace(t, 'One shard')
+    const stock = db.keyspace('stock', definition)
+    const looped = other.keyspace('stock', definition)
+    await looped.put('a', 0)
+    const calls: Promise<unknown>[] = []
+    const add = () => (how === 'merge' ? looped.merge('a', (n = 0) => n + 1) : looped.increment('a'))
+    const timer = setInterval(() => calls.push(add()), 10)
+    try {
+      await db.transact(async (tx) => {
+        stock.in(tx).put('a', (await stock.in(tx).get('a'))! + 1_000_000)
+        await realClock.sleep(40)
+      })
+    } finally {
+      clearInterval(timer)
+      await Promise.all(calls)
+    }
+    assert.equal(await stock.get('a'), calls.length + 1_000_000)
+  })
+}
+
+test("a distant client's merge gets its turn beside a loop of increments", async (t) => {
+  const { db, other } = await openPlace(t, 'One shard')
+  interceptRequests(t, db, (send) => realClock.sleep(20).then(send))
+  const looped = other.keyspace('stock', definition)
+  let added = 0
+  let isRunning = true
+  const loop = (async () => {
+    for (; isRunning; added++) await looped.increment('a')
+  })()
+  try {
+    await db.keyspace('stock', definition).merge('a', (n = 0) => n + 1_000_000)
+  } finally {
+    isRunning = false
+    await loop
+  }
+  assert.equal(await looped.get('a'), added + 1_000_000)
+})
 
 const indexed = { ...definition, indexes: { byCount: { by: (count: number) => count } } }
 // On several shards, a write of a new unique value is a transaction across all of them.

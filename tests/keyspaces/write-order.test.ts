@@ -7,7 +7,7 @@ import { collect, openShards, serve } from '@orbitkv/http/suite'
 import { realClock } from '@orbitkv/runtime'
 import { portableClock } from '@orbitkv/runtime/portable'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
-import { type Client, type ConnectOptions, clientErrors, connect, utf8 } from 'orbitkv/client'
+import { asDatabase, type Client, type ConnectOptions, clientErrors, connect, u64, utf8 } from 'orbitkv/client'
 import { interceptRequests } from './places.ts'
 
 async function start(t: TestContext, options: ConnectOptions = {}) {
@@ -248,6 +248,33 @@ test('in an outage, the writes of one key each fail at their own timeout', async
   }
   await pass(2000)
   for (const failure of await Promise.all(failures)) assert.deepEqual(failure, ['client.timeout', 10])
+})
+
+test('in an outage, the queued writes of an indexed record fail within two timeouts', async (t) => {
+  const { db } = await start(t, { timeout: 1000 })
+  const indexes = { all: { by: (text: string) => text } }
+  const texts = asDatabase(db).keyspace('texts', { key: utf8, value: utf8, indexes })
+  await texts.put('a', '')
+  const { pass } = simulateTime(t)
+  interceptRequests(t, db, () => new Promise(() => {}))
+  const codes: string[] = []
+  for (let count = 0; count < 8; count++) texts.put('a', `${count}`).catch(({ code }) => codes.push(code))
+  await pass(2500)
+  assert.deepEqual(codes, new Array(8).fill('client.timeout'))
+})
+
+test('the increments of one key keep their order when a rate limit refuses one of them', async (t) => {
+  const { db, server } = await start(t)
+  const counts = db.keyspace('counts', { key: utf8, value: u64 })
+  await counts.increment('a')
+  let asked = 0
+  t.mock.getter(server.access.rates, 'isOn', () => true)
+  t.mock.method(server.access.rates, 'admit', () =>
+    ++asked === 5 ? { what: 'commands', metered: 'user', waitMs: 1 } : undefined,
+  )
+  const expected = Array.from({ length: 10 }, (_, at) => at + 2)
+  assert.deepEqual(await Promise.all(expected.map(() => counts.increment('a'))), expected)
+  assert.ok(asked > 10)
 })
 
 test('close waits for the writes that wait for their turn', async (t) => {

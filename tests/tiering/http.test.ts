@@ -5,7 +5,7 @@ import { renameSync } from 'node:fs'
 import { type TestContext, test } from 'node:test'
 import { connect } from '@orbitkv/client'
 import { hostShards, serve } from '@orbitkv/http/suite'
-import { open, tiersOf } from 'orbitkv'
+import { asDatabase, open, tiersOf } from 'orbitkv'
 import { directories, fill, keyOf, valueOf } from './stores.ts'
 
 async function serveCold(t: TestContext) {
@@ -54,4 +54,15 @@ test("the client's hot reads do not wait for the cold ones of the same turn", as
   const readCount = (): number => server.replies.filter((name) => name === 'packedRead').length
   const [cold, readsUntilHot] = await Promise.all([db.get(keyOf(1)), db.get('hot').then(readCount)])
   assert.deepEqual([Buffer.from(cold!).toString(), readsUntilHot, readCount()], [valueOf(1), 1, 2])
+})
+
+test("the client's page of hot keys does not wait for a page with a cold value", async (t) => {
+  const { server } = await serveCold(t)
+  const db = asDatabase(await connect(server.url))
+  t.after(() => db.close())
+  await db.put('hot', 'value')
+  const scanCount = (): number => server.replies.filter((name) => name === 'packedScan').length
+  const pages = [db.page({ gte: keyOf(1), limit: 1 }), db.page({ prefix: 'hot' }).then(scanCount)] as const
+  const [{ entries }, scansUntilHot] = await Promise.all(pages)
+  assert.deepEqual([Buffer.from(entries[0].value).toString(), scansUntilHot, scanCount()], [valueOf(1), 1, 2])
 })

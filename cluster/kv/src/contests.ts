@@ -1,6 +1,6 @@
 /**
  * Lets the merges on a shard give way to transactions that have conflicted, whichever clients sent them. contested-keys.ts
- * in @orbitkv/store has the rules.
+ * in @orbitkv/store has the rules. An increment never conflicts, so increments also give way to merges.
  *
  * A write states its intent. That of a released client does not, so the last functions here guess it from the write's shape.
  */
@@ -28,6 +28,8 @@ interface Loss {
 }
 
 const contestsByShard = new WeakMap<Shard, ContestedKeys>()
+/** The keys that merges have lost. */
+const mergeContestsByShard = new WeakMap<Shard, ContestedKeys>()
 const lossesByShard = new WeakMap<Shard, Map<number, Loss>>()
 
 /** A transaction across shards is `undecided` after this shard's vote, and may still conflict on another. */
@@ -42,7 +44,15 @@ export function noteAttempt(
 ): void {
   if (conditions.length === 0 || intent === 'batch') return
   if (isMerge({ conditions, mutations, intent })) {
-    if (outcome === 'won' && mutations.length > 0) noteMerge(shard, mutations[0])
+    if (outcome === 'undecided' || mutations.length === 0) return
+    if (outcome === 'lost' && !mergeContestsByShard.has(shard))
+      mergeContestsByShard.set(shard, new ContestedKeys(shard.clock))
+    const ofMerges = mergeContestsByShard.get(shard)
+    if (outcome === 'lost') ofMerges?.noteConflict(hashOf(mutations[0]))
+    else {
+      if (ofMerges?.isEmpty === false) ofMerges.end(hashOf(mutations[0]))
+      noteMerge(shard, mutations[0])
+    }
     return
   }
   const isGuessed = outcome === 'lost' && intent === undefined
@@ -81,18 +91,20 @@ export function noteGrouped(
   }
   if (failedCondition >= 0) return false
   noteMerge(shard, write)
-  return pauseOf(shard, write) !== undefined
+  return (pauseOf(shard, write) ?? pauseOf(shard, write, mergeContestsByShard)) !== undefined
 }
 
-function pauseOf(shard: Shard, merged: Keyed): Promise<void> | undefined {
-  const contests = contestsByShard.get(shard)
+function pauseOf(shard: Shard, merged: Keyed, byShard = contestsByShard): Promise<void> | undefined {
+  const contests = byShard.get(shard)
   return contests?.isEmpty === false ? contests.giveWay(hashOf(merged)) : undefined
 }
 
 /** What the reply to a successful write must wait for, if anything. */
 export function giveWay(shard: Shard, write: Write, waitMsMax: number): Promise<void> | undefined {
   const merged = write.mutations.at(0) ?? write.conditions.at(0)
-  const pause = merged !== undefined && 'key' in merged && isMerge(write) ? pauseOf(shard, merged) : undefined
+  if (merged === undefined || !('key' in merged) || !isMerge(write)) return undefined
+  const isOnlyPause = write.mutations.length === 0
+  const pause = pauseOf(shard, merged) ?? (isOnlyPause ? pauseOf(shard, merged, mergeContestsByShard) : undefined)
   if (pause === undefined) return undefined
   return new Promise((resolve) => {
     const timer = shard.clock.after(waitMsMax, resolve, awaited)

@@ -11,7 +11,7 @@ import { sumOf } from '@orbitkv/store/typed-codec'
 import type { Increment } from './messages.ts'
 
 /** A longer value is not added to, and the record of a track leaves it out. */
-export const counterBytesMax = 256
+export const counterBytesMax = 4096
 
 const counterCodecs: readonly Codec<unknown>[] = [u32, i32, u64, u64Big, float64, json, structured()]
 const codecsByName = new Map(counterCodecs.map((codec) => [codec.name, codec]))

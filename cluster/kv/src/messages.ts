@@ -220,6 +220,8 @@ export interface Scan extends InIndex {
   readonly reverse: boolean
   readonly limit: number
   readonly keysOnly: boolean
+  /** Among several scans: fails with `engine.cold` rather than make the others wait for cold storage. */
+  readonly ifCached?: boolean
   /** From cluster version 7: all pages read the revision of the first, but judge expiry by the present time. */
   readonly fixed?: { readonly user: string; readonly mayReadPast: boolean }
 }

@@ -79,6 +79,7 @@ export function ownsKey(shard: Shard, bytes: Uint8Array, start = 0, end: number 
 }
 
 export function mergePages(pages: readonly Page[], { reverse, limit, fixed }: Scan): Page {
+  if (pages.length === 1 && !fixed) return pages[0]
   const direction = reverse ? -1 : 1
   const sorted = pages.flatMap((page) => page.entries).sort((a, b) => direction * compareKeys(a.key, b.key))
   // Past the last entry of a truncated page, keys of that shard could be missing.

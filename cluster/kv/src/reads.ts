@@ -14,6 +14,8 @@ import { ownsKey } from './ranges.ts'
 /** By record tag; see docs/formats/redis-collections-v2.md. */
 const typeNames = ['string', 'hash', 'list', 'set', 'zset', 'stream']
 const slabBytesMax = 64 * KiB
+/** A scan may find far fewer entries than its limit, so it makes room for only so many at a time. */
+const scannedValuesMax = 32
 export const noBytes: Uint8Array = new Uint8Array(0)
 
 export function typeOfTag(tag: number): string {
@@ -43,26 +45,25 @@ export function entryOf(
 
 /** Copies the values of one reply into a few buffers. A buffer for each would cost more than the rest of a read. */
 export class ValueSlab {
+  readonly #valueCount: number
   #valuesLeft: number
   #bytes = noBytes
   #used = 0
 
   constructor(valueCount: number) {
-    this.#valuesLeft = valueCount
+    this.#valuesLeft = this.#valueCount = valueCount
   }
 
   copy({ bytes, valueStart, valueBytes }: RecordView): Uint8Array {
     if (this.#used + valueBytes > this.#bytes.length) {
-      const size = Math.max(valueBytes, Math.min(valueBytes * this.#valuesLeft, slabBytesMax))
-      // Node's pool serves a small one. Only bytes that were written are ever handed out.
-      const { buffer, byteOffset } = Buffer.allocUnsafe(size)
-      this.#bytes = new Uint8Array(buffer, byteOffset, size)
+      this.#bytes = new Uint8Array(Math.max(valueBytes, Math.min(valueBytes * this.#valuesLeft, slabBytesMax)))
       this.#used = 0
     }
     const start = this.#used
     copyBytes(this.#bytes, start, bytes, valueStart, valueStart + valueBytes)
     this.#used += valueBytes
-    this.#valuesLeft--
+    // A scan has only an estimate, and goes on in buffers of that size.
+    if (--this.#valuesLeft === 0) this.#valuesLeft = this.#valueCount
     return this.#bytes.subarray(start, this.#used)
   }
 }
@@ -70,16 +71,16 @@ export class ValueSlab {
 /** Reads one page of a scan, omitting keys that the shard does not own or that have expired by `nowMs`. */
 export function scanPage(shard: Shard, scan: Scan, at: At, nowMs = 0): Page {
   if (scan.index !== undefined) return indexPage(shard, scan, at, nowMs)
-  const { range, reverse, limit, keysOnly, keyspace } = scan
+  const { range, reverse, limit, keyspace } = scan
   const { owner } = shard.store
   const entries: Entry[] = []
-  const values = new ValueSlab(limit)
+  const values = new ValueSlab(Math.min(limit, scannedValuesMax))
   let bytes = 0
   for (const record of owner.range(keyspaceToRead(owner, keyspace), { ...range, reverse, at, expected: limit + 1 })) {
     if (record.expiresAt !== 0 && record.expiresAt <= nowMs) continue
     if (!ownsKey(shard, record.bytes, record.keyStart, record.keyStart + record.keyBytes)) continue
     if (entries.length === limit || bytes >= replyBytesMax) return { entries, hasMore: true }
-    const entry = toEntry(copyKey(record), record, keysOnly, values)
+    const entry = scannedEntry(scan, copyKey(record), record, values)
     bytes += entry.key.length + entry.value.length
     entries.push(entry)
   }
@@ -88,16 +89,22 @@ export function scanPage(shard: Shard, scan: Scan, at: At, nowMs = 0): Page {
 
 function indexPage(shard: Shard, scan: Scan, at: At, nowMs: number): Page {
   const entries: Entry[] = []
-  const values = new ValueSlab(scan.limit)
+  const values = new ValueSlab(Math.min(scan.limit, scannedValuesMax))
   let bytes = 0
   for (const { entry, key, record } of validEntries(shard, scan, scan.limit + 1, at)) {
     if (record.expiresAt !== 0 && record.expiresAt <= nowMs) continue
     if (entries.length === scan.limit || bytes >= replyBytesMax) return { entries, hasMore: true }
-    const { value, type, size, revision, expiresAt } = toEntry(entry, record, scan.keysOnly, values)
+    const { value, type, size, revision, expiresAt } = scannedEntry(scan, entry, record, values)
     bytes += entry.length + value.length
     entries.push({ key: entry, value, type, size, revision, expiresAt, keyOffset: entry.length - key.length })
   }
   return { entries, hasMore: false }
+}
+
+function scannedEntry({ keysOnly, ifCached }: Scan, key: Uint8Array, record: RecordView, values: ValueSlab): Entry {
+  if (!ifCached || !(record instanceof ColdRecord)) return toEntry(key, record, keysOnly, values)
+  // Outside the attempt, a value that is not cached fails this scan alone.
+  return Loads.outside(() => toEntry(key, record, keysOnly, values))
 }
 
 /** If the key is deleted at `at`, returns the last retained revision at which it existed. Otherwise returns `at`. */

@@ -167,7 +167,6 @@ export class KvSession {
     const read = (to: TimedTarget) =>
       this.#read<Outcome<Page>[]>(to, { kind: 'scans', scans, at: this.#snapshotOf(to) })
     const byShard = await this.#onShards(undefined, read)
-    if (byShard.length === 1) return byShard[0]
     return scans.map((scan, at) => {
       const outcomes = byShard.map((own) => own[at])
       const pages = outcomes.flatMap((outcome) => ('value' in outcome ? outcome.value : []))

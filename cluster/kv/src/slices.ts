@@ -43,7 +43,7 @@ export function scanEach(shard: Shard, scans: readonly Scan[], at: At): Outcome<
   const outcomes = scans.map((scan) => {
     try {
       if (bytes >= replyBytesMax) throw kvErrors.reply_too_large({ max: replyBytesMax })
-      const value = readPart(shard, () => scanPage(shard, scan, at))
+      const value = scan.ifCached ? scanPage(shard, scan, at) : readPart(shard, () => scanPage(shard, scan, at))
       for (const entry of value.entries) bytes += entry.key.length + entry.value.length
       return { value }
     } catch (error) {

@@ -12,7 +12,7 @@ import type { Shard } from '@orbitkv/shard'
 import type { ShardOwner } from '@orbitkv/store'
 import { failedOutcome, kvErrors } from './errors.ts'
 import { encodedSum } from './increment.ts'
-import { checkWritable, isUnclaimed } from './indexes/updates.ts'
+import { checkWritable, hashOf, isUnclaimed } from './indexes/updates.ts'
 import { type IndexedResult, LaneRecord } from './lane-record.ts'
 import type {
   Condition,
@@ -48,8 +48,11 @@ export function applyWriteGroup(
   const failures = new Map<number, Outcome>()
   const changes: Change[] = []
   let foundBytes = 0
+  /** The client sends a write again after this error, so the later ones must not run before it. */
+  let cold: unknown
   const apply = (run: readonly GroupMember[]): void => {
     try {
+      if (cold !== undefined) throw cold
       const [first] = run
       const planned = first.op === 'write' ? planAtomic(shard, first, results) : plan(owner, run as KeyWrite[])
       appendWithRecord(owner, planned.changes, record?.changeWith(planned.results))
@@ -65,6 +68,7 @@ export function applyWriteGroup(
       // A refused batch changes nothing. Retrying the writes one at a time fails only those at fault.
       if (run.length > 1) for (const write of run) apply([write])
       else failures.set(run[0]!.index, failure)
+      if (run.length === 1 && hasCode(error, 'engine.cold')) cold = error
     }
   }
   const open = writes.filter(({ index }) => !results.has(index))
@@ -187,11 +191,4 @@ function* distinctRuns(writes: readonly GroupMember[]): Iterable<readonly GroupM
     if (hash !== undefined) seen.add(hash)
   }
   if (start < writes.length) yield writes.slice(start)
-}
-
-/** FNV-1a, cut to a small integer. */
-function hashOf(key: Uint8Array): number {
-  let hash = 0x811c9dc5
-  for (let at = 0; at < key.length; at++) hash = Math.imul(hash ^ key[at]!, 0x01000193)
-  return hash >> 1
 }

@@ -11,7 +11,7 @@ import { isUnsupported } from './errors.ts'
 import { hashOf } from './key-turns.ts'
 import { slotOfKey } from './nodes.ts'
 import type { Remote } from './reader.ts'
-import type { Bytes, CallOptions, WriteOptions } from './types.ts'
+import type { Bytes, WriteOptions } from './types.ts'
 
 export type Condition = PackedOperation<Bytes>
 
@@ -19,12 +19,14 @@ export interface AtomicWrite extends PackedWrite<Bytes> {
   readonly operations: readonly Operation[]
   /** Whether it adds a key to a unique index, which every shard must check. */
   readonly hasClaims?: boolean
+  /** What the index keys of its operations weigh. */
+  readonly indexWeight?: number
 }
 
 type Headers = Readonly<Record<string, string | undefined>>
 
 /** The bytes that a condition or operation weighs apart from its keys and value. */
-const partWeight = 32
+export const partWeight = 32
 
 /** Commits a batch or transaction, after this client's earlier writes of its keys. */
 export function writeAtomically(
@@ -61,13 +63,9 @@ export function writeAtomically(
 /** The weight of a write that can share a request, or undefined for any other. */
 export function sharedWeightOf(remote: Remote, write: AtomicWrite, options: WriteOptions): number | undefined {
   if (!remote.transport.takesAllOperations || options.idempotencyKey !== undefined) return undefined
-  let weight = 0
+  let weight = write.indexWeight ?? 0
   for (const { key, scan } of write.conditions) weight += scan ? Infinity : partWeight + key.length
-  for (const { key, value, indexed } of write.operations) {
-    weight += partWeight + key.length + (value?.length ?? 0)
-    for (const { before, after } of indexed?.updates ?? [])
-      for (const indexKey of [...before, ...after]) weight += partWeight + indexKey.length
-  }
+  for (const { key, value } of write.operations) weight += partWeight + key.length + (value?.length ?? 0)
   return weight <= batchWeightMax && isOnOneShard(remote, write) ? Math.max(weight, revisionWeight) : undefined
 }
 
@@ -119,17 +117,6 @@ export async function sendAlone(
     if (!hasCode(error, 'kv.condition_failed') || write.conditions[Number(index)] === undefined) throw error
     return { revision: Number(found), deleted: 0, failedCondition: Number(index) }
   }
-}
-
-/** Waits while a transaction tries to win a key that this client has merged. See contests.ts in @orbitkv/kv. */
-export async function giveWay(
-  remote: Remote,
-  { keyspace, key }: Pick<Condition, 'keyspace' | 'key'>,
-  { timeout, signal }: CallOptions,
-): Promise<void> {
-  const write: AtomicWrite = { intent: 'merge', conditions: [{ op: 'get', keyspace, key }], operations: [] }
-  // The merge has taken effect, whatever becomes of this request.
-  await sendAlone(remote, write, { timeout, signal }).catch(() => {})
 }
 
 /** The retry queue for conflicts on a key. The ranges of a keyspace share one. */

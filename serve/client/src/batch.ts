@@ -8,7 +8,7 @@
  */
 
 import { hasCode } from '@orbitkv/base'
-import type { Timer } from '@orbitkv/runtime/portable'
+import { portableClock as clock, type Timer } from '@orbitkv/runtime/portable'
 import {
   ByteWriter,
   type OperationsHead,
@@ -58,6 +58,8 @@ export interface Caller {
   timer?: Timer
 }
 
+/** The first half of this many callers or more can send their next calls before the others resume. */
+const pausedMin = 16
 const paths = { get: packedReadPath, 'first get': packedReadPath, scan: packedScanPath, write: packedWritePath }
 
 export class Batch {
@@ -164,7 +166,11 @@ export class Batch {
       hasReply = true
       let failure: ServerError | undefined
       let hasColdReads = false
+      // If all callers resumed together, the client and the server would each idle while the other works.
+      const isAll = open.length >= pausedMin && open.length === this.#transport.callCount
       for (let at = 0; at < open.length; at++) {
+        if (isAll && at === open.length >> 1)
+          await new Promise<void>((resolve) => clock.defer(() => clock.defer(resolve)))
         const result = results[at]
         const error = errorIn(result)
         if (error === undefined) {
@@ -190,7 +196,7 @@ export class Batch {
   async #sendPacked(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
     const transport = this.#transport
     const { kind, timeoutMs } = this.options
-    const ifCached = kind.endsWith('get') && !this.#hasColdReads && open.length > 1
+    const ifCached = kind !== 'write' && !this.#hasColdReads && open.length > 1
     const request = this.#packedRequest(this.#bodyOf(open), ifCached)
     try {
       return await transport.send(request, attempt, { slot: this.#slot, decode: resultsIn, failureIn })

@@ -1,6 +1,6 @@
 /** Errors of the client (documented in docs/errors.md), and those that the server sends. */
 
-import { defineErrors, type ErrorDetails, hasCode, OrbitError, type Retry } from '@orbitkv/base'
+import { defineErrors, type ErrorDetails, OrbitError, type Retry } from '@orbitkv/base'
 
 export const clientErrors = defineErrors('client', {
   bad_argument: { retry: 'no', text: '{name} must be {expected}' },
@@ -46,10 +46,11 @@ export function asServerError(status: number, { code, message, retry, details }:
 
 /**
  * Whether a server has refused a request in this form, and has run none of it. It may be older, or part of a cluster that is
- * not upgraded, or a split has moved some keys of the request.
+ * not upgraded. Its limit on a body may be low, or a split may have moved some keys of the request.
  */
 export function isUnsupported(error: unknown): boolean {
-  return ['wire.malformed', 'http.bad_request', 'http.no_such_route', 'kv.spans_shards'].some((code) =>
-    hasCode(error, code),
+  return (
+    error instanceof ServerError &&
+    /\.(malformed|bad_request|no_such_route|body_too_large|spans_shards)$/.test(error.code)
   )
 }

@@ -179,8 +179,9 @@ export class KeyTurns {
     turn.merge = merge
     if (kind !== 'commit') for (const hash of hashes) turn.claim(hash)
     this.unsent.add(turn)
-    // Writes that read first would conflict with each other, so their wait for each other is not part of their timeouts.
-    const isTimed = earlier.length > 0 && ![turn, ...earlier].every(readsFirst)
+    // Writes that read first would conflict with each other, so each has its whole timeout once its turn has come.
+    const isPatient = earlier.length === 0 || [turn, ...earlier].every(readsFirst)
+    const isTimed = earlier.length > 0 && !(isPatient && kind === 'merge')
     const calledMs = isTimed ? clock.monotonic() : 0
     let timer: Timer | undefined
     let isOver = false
@@ -188,8 +189,8 @@ export class KeyTurns {
     const send = (after?: string[]): Promise<Result> => {
       signal?.throwIfAborted()
       if (isOver) throw clientErrors.closed({ what: 'call' })
-      if (!isTimed) return write(options, after)
       if (after === undefined) timer?.cancel()
+      if (isPatient) return write(options, after)
       return write({ ...options, signal, timeout: Math.max(1, Math.ceil(turn.leftMs(calledMs, timeoutMs))) }, after)
     }
     try {

@@ -20,7 +20,6 @@ import {
 } from '@orbitkv/store/typed-codec'
 import type { PackedOutcome } from '@orbitkv/wire'
 import { AtomicBatch } from './atomic-batch.ts'
-import { giveWay } from './atomic-write.ts'
 import { revisionWeight } from './batcher.ts'
 import { Declaration } from './declaration.ts'
 import {
@@ -264,21 +263,26 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     const last = turns.last.get(hash)?.merge
     if (last !== undefined) last.next = merge
     const run = (given: MergeOptions): Promise<Merged> => this.#merge(merge, given)
-    const { value, isContested } = await turns.run('merge', [hash], run, options, transport.timeoutOf(options), {
-      merge,
-    })
-    if (isContested) await giveWay(this.#remote, { keyspace: this.#keyspace, key: merge.bytes }, options)
-    return value as Value | undefined
+    return (await turns.run('merge', [hash], run, options, transport.timeoutOf(options), { merge })).value as Value
   }
 
   async increment(key: Key, by?: Value & (number | bigint), options: MergeOptions = {}): Promise<Value> {
-    const { transport, batcher } = this.#remote
+    const { transport, batcher, turns } = this.#remote
     const { value: codec, schema } = this.codecs
     const add = (value: Value | undefined): Value => sumOf(this.name, codec, key, value, by) as Value
     const step = by === undefined ? '' : typeof by === 'bigint' ? `${by}n` : Number.isFinite(by) ? `${by}` : undefined
     const isPlain = isBuiltIn(codec) && schema === undefined && this.declaration.indexes.size === 0
-    if (isPlain && step !== undefined && step.length < 32 && transport.takesAllOperations && transport.hasRoom) {
-      const merge = this.#mergeOf(key, add, options)
+    const merge = this.#mergeOf(key, add, options)
+    // Behind a merge, which may be giving way, it would hold up the commit of the transaction.
+    const isFree = turns.last.get(hashOf(this.#keyspace, merge.bytes))?.kind !== 'merge'
+    if (
+      isPlain &&
+      step !== undefined &&
+      step.length < 32 &&
+      transport.takesAllOperations &&
+      transport.hasRoom &&
+      isFree
+    ) {
       const { ttl, lease } = options
       if (ttl !== undefined) checkExpiry({ ttl })
       this.declaration.noteValueCodec(codec.name, true)
@@ -290,7 +294,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       const { found, failedCondition, isContested } = added
       // The shard has computed the same from this value, so this throws the reason of a refusal. It leaves out only a long value.
       const sum = add(found ? this.decodeValue(key, found.value) : found === null ? undefined : ({} as Value))
-      if (isContested) await giveWay(this.#remote, operation, options)
+      if (isContested) await (await this.loadQueries()).giveWayInTurn(this.#remote, operation, options)
       if (failedCondition < 0) return sum
       this.encodeValue(key, sum)
     }

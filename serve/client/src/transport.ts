@@ -62,6 +62,8 @@ export class Transport implements Api {
   isUpgraded = false
   /** Whether every node also takes version 3 of the packed bodies, which has all kinds of operation. */
   takesAllOperations = false
+  /** The calls in progress. */
+  callCount = 0
   readonly isStrict: boolean
   readonly #options: ConnectOptions
   readonly #credentials: Credentials
@@ -74,7 +76,6 @@ export class Transport implements Api {
   readonly #opening = new Set<Promise<unknown>>()
   #lastMerged = ''
   #writeCount = 0
-  #callCount = 0
   #discoveredAtMs = -Infinity
   #isDiscovering = false
   #onIdle: (() => void) | undefined
@@ -211,7 +212,7 @@ export class Transport implements Api {
   }
 
   get hasRoom(): boolean {
-    return this.#callCount < callsMax
+    return this.callCount < callsMax
   }
 
   /** Whether reads with this option have the client's default consistency. */
@@ -229,11 +230,11 @@ export class Transport implements Api {
   beginCall(): void {
     this.#assertOpen()
     if (!this.hasRoom) throw clientErrors.overloaded({ max: callsMax })
-    this.#callCount++
+    this.callCount++
   }
 
   endCall(): void {
-    if (--this.#callCount === 0) this.#onIdle?.()
+    if (--this.callCount === 0) this.#onIdle?.()
   }
 
   /** The caller's trace context, if it is safe in a header. The server checks the rest. */
@@ -277,7 +278,7 @@ export class Transport implements Api {
     this.#closing ??= new Promise<void>((resolve) => {
       for (const subscription of this.#subscriptions) subscription.close()
       this.#onIdle = resolve
-      if (this.#callCount === 0) resolve()
+      if (this.callCount === 0) resolve()
     }).then(() => this.nodes.close())
     return this.#closing
   }

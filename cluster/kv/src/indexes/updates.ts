@@ -119,9 +119,19 @@ function notUnique({ keyspace, index, claimed, claimant }: Claim): Error {
 }
 
 export function lastPerKey(mutations: readonly Mutation[]): Iterable<Mutation> {
-  return mutations.length < 2 ? mutations : new Map(mutations.map((mutation) => [nameOf(mutation), mutation])).values()
+  // Comparing hashes is much cheaper than naming every key, and few writes repeat one.
+  if (mutations.length < 2 || new Set(mutations.map(({ key }) => hashOf(key))).size === mutations.length)
+    return mutations
+  return new Map(mutations.map((mutation) => [nameOf(mutation), mutation])).values()
 }
 
 function nameOf({ keyspace, key }: Keyed): string {
   return `${keyspace?.name.length ?? 0} ${keyspace?.name ?? ''}${toLatin1(key)}`
+}
+
+/** FNV-1a, cut to a small integer. */
+export function hashOf(key: Uint8Array): number {
+  let hash = 0x811c9dc5
+  for (let at = 0; at < key.length; at++) hash = Math.imul(hash ^ key[at]!, 0x01000193)
+  return hash >> 1
 }

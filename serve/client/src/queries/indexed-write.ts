@@ -12,7 +12,7 @@ import { hasCode, type OrbitError } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { indexErrors } from '@orbitkv/store/typed-queries'
 import type { PackedOutcome } from '@orbitkv/wire'
-import { type AtomicWrite, queueOf, sendAlone, sendShared, sharedWeightOf } from '../atomic-write.ts'
+import { type AtomicWrite, partWeight, queueOf, sendAlone, sendShared, sharedWeightOf } from '../atomic-write.ts'
 import { bytesFrom, decodeBytes, type Operation, type Replaced, toBase64 } from '../encoding.ts'
 import { asServerError } from '../errors.ts'
 import type { Remote } from '../reader.ts'
@@ -47,26 +47,30 @@ export async function writeIndexed(remote: Remote, given: AtomicWrite, options: 
     options.idempotencyKey === undefined &&
     (given.intent === 'transaction' || given.conditions.length === 0) &&
     (operations.length === 1 || !transport.nodes.hasShards)
-  let isGuess = false
-  let replaced = operations.map(({ op, replaced: known }, at) => {
-    if (known !== undefined || !mayGuess || op !== 'put' || !indexes[at]?.expectsNewKeys) return known
-    isGuess = true
-    return null
-  })
+  // The puts for which no condition says whether their keys are new.
+  const open = [...operations.keys()].filter(
+    (at) => indexes[at] && operations[at].op === 'put' && operations[at].replaced === undefined,
+  )
+  let replaced = operations.map((operation) => operation.replaced)
+  let isGuess = mayGuess && open.length > 0 && open.every((at) => indexes[at]!.expectsNewKeys)
+  if (isGuess) for (const at of open) replaced[at] = null
   let idempotencyKey = transport.idempotencyKey(options)
   let isAlone = false
   let deadlineMs: number | undefined
   try {
     for (let conflicts = 0; ; isGuess = false) {
-      const waits = indexes
-        .flatMap((one, at) => [
-          one?.prepareWrite(read) ?? [],
-          one === undefined || replaced[at] !== undefined
-            ? []
-            : one.readReplaced(operations[at], read).then((found) => (replaced[at] = found)),
-        ])
-        .flat()
-      if (waits.length > 0) await Promise.all(waits)
+      const waits: unknown[] = []
+      for (const [at, one] of indexes.entries()) {
+        const isUnknown = replaced[at] === undefined
+        const reading = isUnknown ? one?.records.getEntry(operations[at].key, read) : undefined
+        waits.push(
+          one?.prepareWrite(read),
+          reading?.then((found) => (replaced[at] = found ?? null)),
+        )
+      }
+      if (waits.some(Boolean)) await Promise.all(waits)
+      const hasFoundRecord = open.some((at) => replaced[at])
+      for (const at of open) indexes[at]!.hasFoundRecord = hasFoundRecord
       const write = withEntries(remote, given, replaced)
       for (const [at, one] of indexes.entries())
         if (one?.declaration.rebuilds.size)
@@ -87,10 +91,7 @@ export async function writeIndexed(remote: Remote, given: AtomicWrite, options: 
         else if (!hasCode(error, 'kv.stale_entries')) return await findConflict(remote, given, options, error)
       }
       replaced = isGuess && found !== undefined ? [found] : []
-      if (isGuess) {
-        if (found) indexes[0]!.noteReplaced(found)
-        continue
-      }
+      if (isGuess) continue
       if (clock.monotonic() >= (deadlineMs ?? Infinity)) throw conflictAfter(conflicts + 1)
       await retries.enter(given, `entries ${queueOf(operations[0])}`)
       deadlineMs ??= clock.monotonic() + transport.timeoutOf(options)
@@ -108,6 +109,7 @@ export function withEntries(
   replaced: readonly (Replaced | undefined)[],
 ): AtomicWrite {
   let hasClaims = false
+  let indexWeight = 0
   const operations = write.operations.map((operation, at): Operation => {
     const indexes = indexesFor(remote, operation)
     if (indexes === undefined) return operation
@@ -119,11 +121,12 @@ export function withEntries(
       const before = old ? index.storedKeysOf(key, old.value) : []
       const after = value ? index.keysOf(key, value) : []
       hasClaims ||= index.identity.unique && mayAddKeys(before, after)
+      for (const indexKey of [...before, ...after]) indexWeight += partWeight + indexKey.length
       return { ...index.identity, before, after }
     })
     return { ...operation, indexed: { replaces: old?.revision ?? 0, updates } }
   })
-  return { ...write, operations, hasClaims }
+  return { ...write, operations, hasClaims, indexWeight }
 }
 
 function indexesFor({ declarations }: Remote, { keyspace }: Operation): RemoteIndexes | undefined {

@@ -7,16 +7,22 @@
 
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { merged } from '@orbitkv/store/typed-codec'
-import { type AtomicWrite, sendAlone, sendShared, sharedWeightOf } from '../atomic-write.ts'
+import { type AtomicWrite, type Condition, sendAlone, sendShared, sharedWeightOf } from '../atomic-write.ts'
 import { batchWeightMax } from '../batcher.ts'
 import { bytesFrom, deleteOperation, putOperation, type Replaced, toLatin1 } from '../encoding.ts'
+import { hashOf } from '../key-turns.ts'
 import type { RemoteKeyspace } from '../keyspace.ts'
 import type { MergeOptions } from '../keyspace-types.ts'
+import type { Remote } from '../reader.ts'
 import { backoffMs } from '../retry.ts'
 import { conflictAfter } from '../transaction.ts'
+import type { CallOptions, WriteOptions } from '../types.ts'
 import { awaitRebuilds } from './index-state.ts'
 import { findConflict, withEntries } from './indexed-write.ts'
 import { indexesOf } from './remote-indexes.ts'
+
+/** So many small writes fill half of a request. */
+const queuedMax = 32
 
 export interface QueuedMerge {
   readonly handle: RemoteKeyspace<unknown, unknown>
@@ -32,8 +38,12 @@ export interface QueuedMerge {
 
 export interface Merged {
   readonly value: unknown
-  /** Whether its caller must give way. It does so after its turn, or the transaction's commit would wait too. */
-  readonly isContested: boolean | undefined
+}
+
+interface Step extends Merged {
+  readonly write: AtomicWrite
+  /** Undefined if the write needs a request of its own. */
+  readonly weight: number | undefined
 }
 
 /** Runs a merge in its turn, retrying after conflicts until the timeout has passed. */
@@ -61,7 +71,7 @@ function queuedWith(first: QueuedMerge): QueuedMerge[] {
   const { timeout, ack, signal } = first.options
   const queued = [first]
   if (signal) return queued
-  for (let one = first.next; one !== undefined && queued.length < 64; one = one.next) {
+  for (let one = first.next; one !== undefined && queued.length < queuedMax; one = one.next) {
     const { options } = one
     const isAlike = options.timeout === timeout && options.ack === ack && !options.signal
     if (!isAlike || one.handle.declaration !== declaration || toLatin1(one.bytes) !== toLatin1(first.bytes)) break
@@ -71,56 +81,64 @@ function queuedWith(first: QueuedMerge): QueuedMerge[] {
 }
 
 /** Sends as many of the merges as fit into one request, and returns the result of the first. */
-function send(queued: readonly QueuedMerge[], stored: Replaced, options: MergeOptions): Promise<Merged | undefined> {
-  const [first] = queued
-  const { declaration } = first.handle
-  const { remote } = declaration
-  const call = { timeout: options.timeout, signal: options.signal, ack: options.ack }
-  let replaced = stored
-  let weights = 0
-  let before: Promise<Merged | undefined> | undefined
-  let result!: Promise<Merged | undefined>
-  for (const one of queued) {
-    let weight: number | undefined
-    try {
-      const { write, value } = writeOf(one, replaced, before === undefined ? 'merge' : 'next merge')
-      const [operation] = write.operations
-      weight = sharedWeightOf(remote, write, call)
-      if (weight === undefined && before !== undefined) break
-      const sending = weight === undefined ? undefined : { weight, isFirst: one === first && queued.length > 1 }
-      const sendNow = () =>
-        sending === undefined ? sendAlone(remote, write, call) : sendShared(remote, write, call, sending)
-      const mayWait = declaration.rebuilds.size > 0
-      // The writes of a request must be added without a pause, since each names only its position.
-      before = (mayWait ? awaitRebuilds(declaration, operation.indexed, call.signal).then(sendNow) : sendNow())
-        .catch((error) => findConflict(remote, write, call, error))
-        .then(({ failedCondition, isContested }) => (failedCondition < 0 ? { value, isContested } : undefined))
-      if (mayWait) weight = undefined
-      replaced = operation.value === undefined ? null : { revision: 1, value: bytesFrom(operation.value) }
-    } catch (error) {
-      if (before === undefined) throw error
-      // The error counts only if the value that caused it has been written.
-      before = before.then(
-        (done) => done && Promise.reject(error),
-        () => undefined,
-      )
-      weight = undefined
+async function send(
+  queued: readonly QueuedMerge[],
+  stored: Replaced,
+  options: MergeOptions,
+): Promise<Merged | undefined> {
+  const { declaration } = queued[0].handle
+  const { remote, rebuilds } = declaration
+  const { ttl: _ttl, lease: _lease, ...call } = options
+  const steps: Step[] = []
+  let failure: { readonly error: unknown } | undefined
+  try {
+    for (let replaced = stored, weights = 0; steps.length < queued.length && weights <= batchWeightMax; ) {
+      const step = stepOf(queued[steps.length], replaced, steps.length === 0 ? 'merge' : 'next merge', call)
+      const { value } = step.write.operations[0]
+      if (step.weight !== undefined || steps.length === 0) steps.push(step)
+      // Half of the request stays free for the next step, whose size is known only once its function has run.
+      weights += rebuilds.size > 0 ? Infinity : 2 * (step.weight ?? Infinity)
+      replaced = value === undefined ? null : { revision: 1, value: bytesFrom(value) }
     }
-    if (one === first) result = before
-    else one.sent = before
-    // Its own turn reports a failure.
-    if (one !== first) before.catch(() => {})
-    weights += weight ?? Infinity
-    if (weights + 2 * (weight ?? 0) > batchWeightMax) break
+  } catch (error) {
+    if (steps.length === 0) throw error
+    failure = { error }
   }
-  return result
+  const [operation] = steps[0].write.operations
+  if (rebuilds.size > 0) await awaitRebuilds(declaration, operation.indexed, call.signal)
+  // The writes are added without a pause, and after the functions have run, since each names only its position.
+  const sent = steps.map(async ({ write, weight, value }, at) => {
+    const sending = { weight: weight ?? 0, isFirst: at === 0 && steps.length > 1 }
+    const { failedCondition, isContested } = await (weight === undefined
+      ? sendAlone(remote, write, call)
+      : sendShared(remote, write, call, sending)
+    ).catch((error) => findConflict(remote, write, call, error))
+    // It holds its turn meanwhile, so the later merges of the key pause too.
+    if (isContested && at === 0) await giveWay(remote, operation, call)
+    return failedCondition < 0 ? { value } : undefined
+  })
+  // The error counts only if the value that caused it has been written.
+  if (failure)
+    sent.push(
+      sent.at(-1)!.then(
+        (done) => done && Promise.reject(failure.error),
+        () => undefined,
+      ),
+    )
+  for (const [at, result] of sent.entries()) {
+    queued[at].sent = result
+    // Its own turn reports a failure.
+    result.catch(() => {})
+  }
+  return await sent[0]
 }
 
-function writeOf(
+function stepOf(
   { handle, key, bytes, change, options: { ttl, lease } }: QueuedMerge,
   replaced: Replaced,
   intent: AtomicWrite['intent'],
-): { write: AtomicWrite; value: unknown } {
+  call: WriteOptions,
+): Step {
   const { keyspace, remote } = handle.declaration
   const decodeAgain = replaced ? (): unknown => handle.decodeValue(key, bytesFrom(replaced.value)) : undefined
   const made = merged(change, decodeAgain?.(), { keyspace: handle.name, key, isStrict: handle.isStrict, decodeAgain })
@@ -134,5 +152,26 @@ function writeOf(
           keepExpiry: true,
         }
   const conditions = [{ op: 'get', keyspace, key: bytes, ifRevision: replaced?.revision ?? 0 } as const]
-  return { write: withEntries(remote, { intent, conditions, operations: [operation] }, [replaced]), value }
+  const write = withEntries(remote, { intent, conditions, operations: [operation] }, [replaced])
+  return { write, value, weight: sharedWeightOf(remote, write, call) }
+}
+
+/** Waits while a transaction tries to win a key that this client has merged. See contests.ts in @orbitkv/kv. */
+async function giveWay(
+  remote: Remote,
+  { keyspace, key }: Pick<Condition, 'keyspace' | 'key'>,
+  { timeout, signal }: CallOptions,
+): Promise<void> {
+  const write: AtomicWrite = { intent: 'merge', conditions: [{ op: 'get', keyspace, key }], operations: [] }
+  // The merge has taken effect, whatever becomes of this request.
+  await sendAlone(remote, write, { timeout, signal }).catch(() => {})
+}
+
+/** Gives way after an increment. It takes a merge's turn, so that the later increments of the key pause too. */
+export async function giveWayInTurn(remote: Remote, increment: Condition, options: CallOptions): Promise<void> {
+  const { transport, turns } = remote
+  const hash = hashOf(increment.keyspace, increment.key)
+  if (turns.last.get(hash)?.kind === 'merge') return
+  const pause = (): Promise<void> => giveWay(remote, increment, options)
+  await turns.run('merge', [hash], pause, {}, transport.timeoutOf(options)).catch(() => {})
 }

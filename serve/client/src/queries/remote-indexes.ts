@@ -16,7 +16,7 @@ import {
   sampledRecords,
 } from '@orbitkv/store/typed-queries'
 import type { Declaration } from '../declaration.ts'
-import { type Operation, type Replaced, toLatin1 } from '../encoding.ts'
+import { toLatin1 } from '../encoding.ts'
 import { RemoteReader } from '../reader.ts'
 import type { Entry, RangeOptions, ReadOptions } from '../types.ts'
 import { encodeBytes } from './older-servers.ts'
@@ -59,6 +59,8 @@ export function indexesOf(declaration: Declaration): RemoteIndexes {
 
 export class RemoteIndexes {
   readonly records: RemoteReader
+  /** Whether the last write that had to find out has replaced a record with a put. */
+  hasFoundRecord = false
   readonly declaration: Declaration
   readonly #byName = new Map<string, [definition: object, index: DeclaredIndex]>()
   /** The running builds, by index name and version. */
@@ -70,7 +72,6 @@ export class RemoteIndexes {
   /** The ids of the dropped indexes that this client left uncreated while it used others. */
   readonly #deferred = new Set<string>()
   #mayReadAll = false
-  #hasFoundRecord = false
 
   constructor(declaration: Declaration) {
     this.declaration = declaration
@@ -83,17 +84,7 @@ export class RemoteIndexes {
 
   /** Whether a put should assume that its key is new. During a rebuild, only the record shows whether the put must wait. */
   get expectsNewKeys(): boolean {
-    return !this.#hasFoundRecord && this.declaration.rebuilds.size === 0
-  }
-
-  noteReplaced(found: Replaced): void {
-    this.#hasFoundRecord = found !== null
-  }
-
-  async readReplaced({ op, key }: Operation, options: ReadOptions): Promise<Replaced> {
-    const found = (await this.records.getEntry(key, options)) ?? null
-    if (op === 'put') this.noteReplaced(found)
-    return found
+    return !this.hasFoundRecord && this.declaration.rebuilds.size === 0
   }
 
   named(name: string): DeclaredIndex {

@@ -101,7 +101,7 @@ function admitScan(router: Router, caller: Caller, range: KeyRange, given: Omit<
 function packedScanRoute(router: Router): Route {
   const entriesOf = (operations: readonly IndexedOperation[]): number =>
     operations.reduce((sum, { scan }) => sum + (scan?.limit ?? 0), 0)
-  const query = v.strictObject(snapshotQuery)
+  const query = v.strictObject({ ...snapshotQuery, ifCached: v.optional(queryFlag) })
   return route<v.InferOutput<typeof query>, IndexedOperation[], never>({
     method: 'POST',
     path: packedScanPath,
@@ -134,7 +134,8 @@ function packedScanRoute(router: Router): Route {
         const page = await readPage(router, request, scans[0], operations[0].scan?.cursor)
         return batch.reply([packedPageOf(page, page.cursorAfter)])
       }
-      const outcomes = await withSession(router, request, (session) => session.scanEach(scans))
+      const shared = request.query.ifCached ? scans.map((scan) => ({ ...scan, ifCached: true })) : scans
+      const outcomes = await withSession(router, request, (session) => session.scanEach(shared))
       return batch.reply(
         outcomes.map((one) => ('error' in one ? failureOf(one) : packedPageOf(one.value, cursorOfKey))),
       )

@@ -1,6 +1,6 @@
 /** What the routes with packed bodies share: the version check, the admission of each operation, and the reply. */
 
-import { OrbitError } from '@orbitkv/base'
+import { hasCode, OrbitError } from '@orbitkv/base'
 import type { Mutation, Outcome } from '@orbitkv/kv'
 import { clusterVersions, fromPlainError, type Router } from '@orbitkv/routing'
 import {
@@ -25,7 +25,9 @@ const resultBytes = 32
 
 /** Until every node knows version 3 of the bodies, a node refuses it as an older one would, and the client falls back to JSON. */
 export function unpack(router: Router, body: Uint8Array): IndexedOperation[] {
-  const operations = readOperations(body)
+  // A message to another thread copies the whole buffer under each view, which for a small body is Node's pool.
+  const needsCopy = router.slots.shards.length > 1 && body.buffer.byteLength > 2 * body.length
+  const operations = readOperations(needsCopy ? new Uint8Array(body) : body)
   if (router.clusterVersion < clusterVersions.eighth && operations.some(isBeyondVersion1))
     throw wireErrors.malformed({ problem: `its operations need cluster version ${clusterVersions.eighth}` })
   return operations
@@ -60,13 +62,20 @@ export class PackedBatch<Admitted> {
     operations: readonly IndexedOperation[],
     admit: (operation: IndexedOperation) => Admitted,
   ) {
+    let limited: PackedResult
     for (let position = 0; position < operations.length; position++) {
       try {
+        // The client sends a refused write again, so no later one may be admitted before it.
+        if (limited !== undefined) {
+          this.#refusals.set(position, limited)
+          continue
+        }
         // The request itself counted as one operation.
         if (position > 0) caller.admit()
         this.admitted.push(admit(operations[position]))
       } catch (refusal) {
         this.#refusals.set(position, refusalOf(refusal))
+        if (hasCode(refusal, 'http.rate_limited')) limited = this.#refusals.get(position)
       }
     }
     this.#onError = caller.noteBatch(operations.length)
