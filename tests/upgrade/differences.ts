@@ -153,6 +153,13 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
       program: 'script-scan.test.ts',
       wrongResult: /SCAN applies to all shards/,
     },
+    {
+      tests: [
+        'products/actors/src/exclusive.test.ts: a failed run gives up its place, outlasts a shared Cancel, and queues again when it is retried',
+      ],
+      program: 'cancelled-failed-run.test.ts',
+      wrongResult: /a cancelled mailing was sent/,
+    },
   ],
 }
 
