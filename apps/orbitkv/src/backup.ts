@@ -92,10 +92,15 @@ export async function restore(source: string, path: string, options: RestoreOpti
   if (backup !== undefined && (!Number.isSafeInteger(backup) || at !== undefined))
     throw badArgument('backup', 'the number of a backup, without the option at', backup)
   const location = resolvePath(disk, path)
+  // The source is resolved before the first await, after which the working directory may have changed.
+  const repository = await openRepository(
+    source,
+    options,
+    { disk, clock },
+    { isPatient: true, onWithheld: (...found) => withheld.add(...found) },
+  )
   const { restore: restoreBackup, WithheldObjects } = await import('@orbitkv/backup')
   const withheld = new WithheldObjects()
-  const reading = { isPatient: true, onWithheld: withheld.add }
-  const repository = await openRepository(source, options, { disk, clock }, reading)
   try {
     const report = await restoreBackup({
       vault: repository,
