@@ -14,6 +14,8 @@ import { runOverlapping } from '../keyspaces/overlapping.ts'
 import { platformOf } from './simulated-client.ts'
 
 const faultMs = 2500
+/** A full disk rightly refuses calls that the embedded store accepts. */
+const refusingFaults = /^full disk/
 
 // The simulated clock would not wait for the client to load its second part. The aborted call sends nothing.
 await collect(createClient('http://127.0.0.1:1').history('', { signal: AbortSignal.abort() })).catch(() => {})
@@ -33,7 +35,7 @@ for (const seed of seedsFor('overlapping calls in a cluster', { kept: [], fresh:
       await cluster.untilHealthy()
       const options = { transport: 'http', timeout: 120_000, reconnect: 'always' } as const
       const db = asDatabase(await connectWith(platformOf(cluster))('http://127.0.0.1', options))
-      const faults = Promise.all([injectFaults(cluster, faultMs), splitAtRandom(cluster)])
+      const faults = Promise.all([injectFaults(cluster, faultMs, refusingFaults), splitAtRandom(cluster)])
       const pause = () => cluster.clock.sleep(random.below(200))
       const [seen] = await Promise.all([
         runOverlapping(library, db, seed, { isInTurn: false, watches: false, pause }),
