@@ -169,8 +169,10 @@ export class Batch {
       // If all callers resumed together, the client and the server would each idle while the other works.
       const isAll = open.length >= pausedMin && open.length === this.#transport.callCount
       for (let at = 0; at < open.length; at++) {
-        if (isAll && at === open.length >> 1)
-          await new Promise<void>((resolve) => clock.defer(() => clock.defer(resolve)))
+        if (isAll && at === open.length >> 1) {
+          await new Promise<void>(clock.defer)
+          await new Promise<void>(clock.defer)
+        }
         const result = results[at]
         const error = errorIn(result)
         if (error === undefined) {

@@ -155,12 +155,12 @@ export class KeyTurns {
 
   /** The turns that a write of these keys must follow. A transaction would conflict with every merge that it waited for. */
   before(kind: WriteKind, hashes: readonly number[]): Turn[] {
-    let earlier: Set<Turn> | undefined
+    const earlier = new Set<Turn>()
     for (const hash of hashes) {
       const turn = this.last.get(hash)
-      if (turn !== undefined && (kind !== 'commit' || turn.kind !== 'merge')) earlier = (earlier ?? new Set()).add(turn)
+      if (turn !== undefined && (kind !== 'commit' || turn.kind !== 'merge')) earlier.add(turn)
     }
-    return earlier === undefined ? [] : [...earlier]
+    return [...earlier]
   }
 
   /** Starts `write` in a turn of its own, with what is left of its timeout. With a `name`, it may start early and be followed early. */
@@ -182,7 +182,7 @@ export class KeyTurns {
     // Writes that read first would conflict with each other, so each has its whole timeout once its turn has come.
     const isPatient = earlier.length === 0 || [turn, ...earlier].every(readsFirst)
     const isTimed = earlier.length > 0 && !(isPatient && kind === 'merge')
-    const calledMs = isTimed ? clock.monotonic() : 0
+    const calledMs = clock.monotonic()
     let timer: Timer | undefined
     let isOver = false
     let hasSucceeded = false

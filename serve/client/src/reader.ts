@@ -155,7 +155,9 @@ export class RemoteReader extends BaseReader {
   }
 
   async *range(options: RangeOptions = {}): AsyncIterable<Entry<ReadBytes>> {
-    yield* (await this.remote.transport.loadQueries()).scan(this, options)
+    const { transport, turns } = this.remote
+    // `close` waits for a turn, so a range that has begun can send its first request.
+    yield* (await turns.run('batch', [], transport.loadQueries, {}, 0)).scan(this, options)
   }
 }
 
