@@ -3,6 +3,7 @@
 export { andThen, type Eventually, orRejected } from './and-then.ts'
 export { AssertionError, assert, unreachable } from './assert.ts'
 export { backoffMs } from './backoff.ts'
+export { attemptTimeoutMsDefault, callTimeoutMsDefault, serverShareOfTimeout } from './client-timeouts.ts'
 export {
   bytes,
   type ConfigFault,

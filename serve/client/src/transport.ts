@@ -2,7 +2,16 @@
  * Sends the client's API calls, handling defaults, deadlines, retries, failover, node discovery and the session token.
  */
 
-import { hasCode, messageOf, minute, OrbitError, second } from '@orbitkv/base'
+import {
+  attemptTimeoutMsDefault,
+  callTimeoutMsDefault,
+  hasCode,
+  messageOf,
+  minute,
+  OrbitError,
+  second,
+  serverShareOfTimeout,
+} from '@orbitkv/base'
 import { utf8BytesPerCharMax } from '@orbitkv/bytes/portable'
 import { portableClock as clock, realRandomUint32 } from '@orbitkv/runtime/portable'
 import { ByteWriter, headBytesMax, messageBytesMax } from '@orbitkv/wire'
@@ -37,8 +46,6 @@ const discoveryIntervalMs = 10 * second
  * Extra time for which the server remembers a write for deduplication, in case a retry is delayed past its deadline.
  */
 const receiptMarginMs = 10 * second
-/** The fraction of a timeout given to the server. The server times out first, so that its error can name the cause. */
-const serverShareOfTimeout = 0.8
 const discovery: Request = { method: 'GET', url: '/v1/cluster', headers: {} }
 
 export interface SendOptions<Reply> {
@@ -102,7 +109,7 @@ export class Transport implements Api {
     // A path means a proxy, and the nodes' own addresses would bypass it.
     this.#options = { ...options, discover: options.discover ?? urls[0]!.pathname === '/' }
     this.#credentials = new Credentials(urls[0]!, options, this.timeoutOf({}))
-    this.#attemptMs = options.attemptTimeout ?? 5 * second
+    this.#attemptMs = options.attemptTimeout ?? attemptTimeoutMsDefault
     const linkOptions = { ...options, platform, http: platform.http(options), attemptMs: this.#attemptMs, loadQueries }
     this.nodes = new Nodes(urls, linkOptions, (link) => this.#probe(link))
   }
@@ -201,7 +208,7 @@ export class Transport implements Api {
 
   timeoutOf({ timeout }: CallOptions): number {
     checkInteger('timeout', timeout, 1, timeoutMsMax)
-    return timeout ?? this.#options.timeout ?? 15 * second
+    return timeout ?? this.#options.timeout ?? callTimeoutMsDefault
   }
 
   /** Throws `client.unsupported` while a node is too old for a feature. */
