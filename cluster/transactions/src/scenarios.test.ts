@@ -21,6 +21,23 @@ for (const [folder, name] of folders.flatMap((one) => readdirSync(one).map((file
   })
 }
 
+test('a snapshot succeeds although a shard that looks at once stalls for 600 ms before each pause', async (context) => {
+  const scenario = new Scenario()
+  await scenario.open()
+  context.after(() => scenario.close())
+  for (const command of ['noise', 'delay pause 3']) await scenario.run(command)
+  const limitsMs: number[] = []
+  while (limitsMs.length < 5) {
+    while (!(await scenario.run('snapshot S')).includes('pause'));
+    limitsMs.push((scenario.sent('pause') as { limitMs: number }).limitMs)
+    // An attempt ends at its limit. A longer wait would also keep back the next one's pause.
+    await scenario.run(`wait ${Math.min(600, limitsMs.at(-1)!)}`)
+    const events = await scenario.run('deliver')
+    assert.equal(events.includes('close'), limitsMs.length === 4)
+  }
+  assert.deepEqual(limitsMs, [80, 160, 320, 640, 80])
+})
+
 test('a part of a later round records the round, and not its keys', () => {
   const keys = { writes: ['k'], reads: [] }
   const part = { id: 'a.1', coordinator: 1, service: 's', slots: [7], keys, work: null, round: 2, mayWait: true }

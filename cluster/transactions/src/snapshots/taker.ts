@@ -27,13 +27,11 @@ import type { Shard } from '@orbitkv/shard'
 import { lookMsMax } from './gate.ts'
 import { askAll, type SlotRevisions, type SnapshotMessage } from './messages.ts'
 
-/** A gate's time limit is that of this many rounds of `look`, within the two bounds. */
+/** A gate's time limit is that of this many rounds of `look`, or the minimum. Each attempt that runs out of time doubles it. */
 const gateRounds = 3
 const gateMsMin = 80
 /** It is less than the time for which a request waits for the locks of a paused transaction. */
 const gateMsMax = 3000
-/** After each failed use of the gates, the next allows twice as many rounds, at most this many times. */
-const doublingsMax = 2
 /** The rest is this many times as long as the use of the gates. Past `restMsMax`, it is only as long as that use. */
 const restFactor = 6
 const restMsMax = 1000
@@ -98,10 +96,11 @@ export class SnapshotTaker {
     const isQuiet = first.answers.every((revision, i) => revision !== undefined && revision === second.answers[i])
     if (isQuiet) return slotRevisionsOf(map, first.answers)
     // One of the rounds may have waited for a failover, which says nothing about the time of a commit.
-    const neededMs = gateRounds * 2 ** this.#doublings * Math.min(first.ms, second.ms)
-    const limitMs = Math.ceil(Math.min(Math.max(neededMs, gateMsMin), gateMsMax))
-    if (second.ms > limitMs || this.#current === undefined) return undefined
-    this.#doublings = Math.min(this.#doublings + 1, doublingsMax)
+    const neededMs = Math.max(gateRounds * Math.min(first.ms, second.ms), gateMsMin)
+    const limitMs = Math.ceil(Math.min(neededMs * 2 ** this.#doublings, gateMsMax))
+    if (this.#current === undefined) return undefined
+    if (limitMs < gateMsMax) this.#doublings++
+    if (second.ms > limitMs) return undefined
     const revisions = await this.#useGates(map, limitMs)
     if (revisions !== undefined) this.#doublings = 0
     return revisions
