@@ -1,10 +1,13 @@
 /**
- * Encodes the values that travel between nodes. Spec: docs/formats/peer-v1.md
+ * Encodes the values that travel between nodes, and between the workers of one node. Spec: docs/formats/peer-v1.md
  *
  * `v8.serialize` would tie the protocol to the Node version: an older Node cannot read a newer one's format.
  */
 
+/// <reference lib="es2024.string" />
+
 import { types } from 'node:util'
+import { KiB } from '@orbitkv/base'
 import { align8 } from '@orbitkv/bytes'
 import { peerErrors } from './errors.ts'
 
@@ -25,7 +28,12 @@ const tags = {
   attachment: 14,
 } as const
 const depthMax = 256
+/** Most strings are names of members. Up to this length, a loop costs less than a call of the UTF-8 codec. */
+const shortTextMax = 24
+/** Short strings that were decoded lately, by a hash of their bytes. Using one again as a name needs no look-up in V8. */
+const recentTexts = new Array<string>(1024).fill('')
 
+const threadScratch = Buffer.allocUnsafeSlow(256 * KiB)
 const selfChecked = new WeakSet<Uint8Array>()
 
 /**
@@ -70,6 +78,31 @@ export function decode(buffer: Buffer, start = 0, payload: Buffer = buffer): unk
   return value
 }
 
+/**
+ * Encodes a message for another thread, which costs a fraction of cloning its objects and byte strings. Returns undefined if
+ * only cloning can preserve the message.
+ */
+export function encodeForThread(value: unknown): ArrayBuffer | undefined {
+  const writer = new Writer(threadScratch, 0, false)
+  try {
+    writer.value(value, 0)
+  } catch {
+    return undefined
+  }
+  const { buffer, byteOffset } = writer.buffer
+  return writer.hasLoneSurrogate ? undefined : (buffer.slice(byteOffset, byteOffset + writer.offset) as ArrayBuffer)
+}
+
+/** Byte strings in the result are plain Uint8Arrays, as after cloning. */
+export function decodeFromThread(message: ArrayBuffer): unknown {
+  const buffer = Buffer.from(message)
+  return new Reader(buffer, 0, buffer, true).value(0)
+}
+
+function viewOf({ buffer, byteOffset, length }: Uint8Array): DataView {
+  return new DataView(buffer, byteOffset, length)
+}
+
 function checkDepth(depth: number): void {
   if (depth > depthMax) throw peerErrors.bad_message({ problem: `nested deeper than ${depthMax} levels` })
 }
@@ -77,10 +110,14 @@ function checkDepth(depth: number): void {
 class Writer {
   buffer: Buffer
   offset: number
+  /** Whether UTF-8 has changed a string. */
+  hasLoneSurrogate = false
+  #view: DataView
   readonly #attachments: Uint8Array[] | undefined
 
   constructor(buffer: Buffer, offset: number, mayAttach: boolean) {
     this.buffer = buffer
+    this.#view = viewOf(buffer)
     this.offset = offset
     this.#attachments = mayAttach ? [] : undefined
   }
@@ -129,13 +166,30 @@ class Writer {
 
   #number(tag: number, value: number): void {
     this.#tag(tag, 8)
-    this.offset = this.buffer.writeDoubleLE(value, this.offset)
+    this.#view.setFloat64(this.offset, value, true)
+    this.offset += 8
   }
 
   #text(tag: number, text: string): void {
+    if (text.length <= shortTextMax && this.#ascii(tag, text)) return
     const length = Buffer.byteLength(text)
+    this.hasLoneSurrogate ||= length > text.length && !text.isWellFormed()
     this.#length(tag, length, length)
     this.offset += this.buffer.write(text, this.offset)
+  }
+
+  /** Writes nothing unless the whole text is ASCII. */
+  #ascii(tag: number, text: string): boolean {
+    this.#reserve(this.offset + 5 + text.length)
+    const { buffer, offset } = this
+    for (let at = 0; at < text.length; at++) {
+      const code = text.charCodeAt(at)
+      if (code > 0x7f) return false
+      buffer[offset + 5 + at] = code
+    }
+    this.#length(tag, text.length, text.length)
+    this.offset += text.length
+    return true
   }
 
   #bytes(bytes: Uint8Array): void {
@@ -151,7 +205,8 @@ class Writer {
 
   #length(tag: number, length: number, payloadBytes: number): void {
     this.#tag(tag, 4 + payloadBytes)
-    this.offset = this.buffer.writeUInt32LE(length, this.offset)
+    this.#view.setUint32(this.offset, length, true)
+    this.offset += 4
   }
 
   /** Writes a tag and reserves space for what follows it. */
@@ -165,6 +220,7 @@ class Writer {
     const larger = Buffer.allocUnsafe(end + this.buffer.length)
     this.buffer.copy(larger, 0, 0, this.offset)
     this.buffer = larger
+    this.#view = viewOf(larger)
   }
 }
 
@@ -172,10 +228,15 @@ class Reader {
   offset: number
   attachedEnd: number
   readonly #buffer: Buffer
+  readonly #view: DataView
   readonly #payload: Buffer
+  /** Set if byte strings are plain views of this memory, which the buffer fills. */
+  readonly #memory: ArrayBufferLike | undefined
 
-  constructor(buffer: Buffer, offset: number, payload: Buffer) {
+  constructor(buffer: Buffer, offset: number, payload: Buffer, isPlain = false) {
     this.#buffer = buffer
+    this.#view = viewOf(buffer)
+    this.#memory = isPlain ? buffer.buffer : undefined
     this.#payload = payload
     this.offset = offset
     this.attachedEnd = buffer.length
@@ -194,15 +255,15 @@ class Reader {
       case tags.true:
         return true
       case tags.number:
-        return this.#buffer.readDoubleLE(this.#take(8))
+        return this.#view.getFloat64(this.#take(8), true)
       case tags.date:
-        return new Date(this.#buffer.readDoubleLE(this.#take(8)))
+        return new Date(this.#view.getFloat64(this.#take(8), true))
       case tags.bigint:
         return this.#bigint()
       case tags.string:
         return this.#text()
       case tags.bytes:
-        return this.#buffer.subarray(this.#take(this.#length()), this.offset)
+        return this.#bytes()
       case tags.attachment:
         return this.#attachment()
       case tags.array:
@@ -242,6 +303,12 @@ class Reader {
     return items
   }
 
+  #bytes(): Uint8Array {
+    const length = this.#length()
+    const start = this.#take(length)
+    return this.#memory ? new Uint8Array(this.#memory, start, length) : this.#buffer.subarray(start, this.offset)
+  }
+
   #attachment(): Buffer {
     const start = align8(this.attachedEnd)
     this.attachedEnd = start + this.#length()
@@ -256,11 +323,20 @@ class Reader {
   }
 
   #text(): string {
-    return this.#buffer.toString('utf8', this.#take(this.#length()), this.offset)
+    const buffer = this.#buffer
+    const length = this.#length()
+    const start = this.#take(length)
+    if (length > shortTextMax) return buffer.toString('utf8', start, this.offset)
+    let hash = length
+    for (let at = start; at < this.offset; at++) hash = (Math.imul(hash, 31) + buffer[at]) | 0
+    const slot = hash & (recentTexts.length - 1)
+    if (!isAsciiAt(buffer, start, length, recentTexts[slot]))
+      recentTexts[slot] = buffer.toString('utf8', start, this.offset)
+    return recentTexts[slot]
   }
 
   #length(): number {
-    return this.#buffer.readUInt32LE(this.#take(4))
+    return this.#view.getUint32(this.#take(4), true)
   }
 
   /** Advances past `length` bytes and returns where they start. */
@@ -269,4 +345,13 @@ class Reader {
     this.offset += length
     return this.offset - length
   }
+}
+
+function isAsciiAt(buffer: Buffer, start: number, length: number, text: string): boolean {
+  if (text.length !== length) return false
+  for (let at = 0; at < length; at++) {
+    const byte = buffer[start + at]
+    if (byte > 0x7f || byte !== text.charCodeAt(at)) return false
+  }
+  return true
 }

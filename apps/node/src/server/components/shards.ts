@@ -1,13 +1,13 @@
 /** The shards of a server outside a cluster: opens this worker's stores and routes calls to the other workers. */
 
-import { type Call, type Endpoint, type Reply, SlotMap } from '@orbitkv/routing'
+import { type Endpoint, SlotMap } from '@orbitkv/routing'
 import { comfortBytes } from '@orbitkv/runtime'
 import { EngineStore } from '@orbitkv/store'
 import { type OpenOptions, open } from 'orbitkv'
 import { storeOptions } from '../../config/store-options.ts'
 import { shardPath } from '../../directory/sharded.ts'
 import type { Component, WorkerContext } from '../component.ts'
-import { channelOver, type PeerPorts } from '../workers/ports.ts'
+import { type PeerPorts, shardChannelOver } from '../workers/ports.ts'
 
 export { sharePortMesh as share } from '../workers/ports.ts'
 
@@ -31,7 +31,7 @@ function connectWorkers(worker: WorkerContext, ports: PeerPorts): void {
     const port = ports[index]
     if (port === undefined) return host
     worker.onStop(() => port.close())
-    return channelOver<Call, Reply>(port, (call) => host.call(call))
+    return shardChannelOver(port, (call) => host.call(call))
   })
   const byShard = layout.shardsByWorker.flatMap((shards, index) => shards.map(() => endpoints[index]))
   // Shards without hash slots, such as the etcd shard, are on worker 0.

@@ -1,8 +1,9 @@
 /** Message ports between threads, and channels over them. */
 
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
-import { Channel, type ChannelMessage, type ChannelOptions } from '@orbitkv/routing'
+import { type Call, Channel, type ChannelMessage, type ChannelOptions, type Reply } from '@orbitkv/routing'
 import { realClock } from '@orbitkv/runtime'
+import { decodeFromThread, encodeForThread } from '@orbitkv/transport'
 import type { WorkerShare } from '../component.ts'
 
 /** A worker's port to each other worker, by index. */
@@ -32,5 +33,19 @@ export function channelOver<Request, Response>(
 ): Channel<Request, Response> {
   const channel = new Channel({ clock: realClock, send: (batch) => port.postMessage(batch), serve })
   port.on('message', (batch: ChannelMessage[]) => channel.receive(batch))
+  return channel
+}
+
+/** A channel for the calls of shards. They carry many small objects, so it encodes a batch instead of cloning it. */
+export function shardChannelOver(port: MessagePort, serve: ChannelOptions<Call, Reply>['serve']): Channel {
+  function send(batch: readonly ChannelMessage[]): void {
+    const encoded = encodeForThread(batch)
+    if (encoded === undefined) port.postMessage(batch)
+    else port.postMessage(encoded, [encoded])
+  }
+  const channel = new Channel({ clock: realClock, send, serve })
+  port.on('message', (message: ChannelMessage[] | ArrayBuffer) =>
+    channel.receive(Array.isArray(message) ? message : (decodeFromThread(message) as ChannelMessage[])),
+  )
   return channel
 }
