@@ -114,6 +114,26 @@ test('queued merges start again after a conflict, and keep their order', async (
   ])
 })
 
+test('a queued merge that needs a request of its own runs its function once', async (t) => {
+  const { db, users } = await start(t, 2)
+  const texts = db.keyspace('texts', { key: utf8, value: utf8 })
+  const grow = t.mock.fn((text: string | undefined = '') => text + 'x'.repeat(text === '' ? 1 : 300_000))
+  const grown = await Promise.all([1, 2, 3].map(() => texts.merge('a', grow)))
+  assert.deepEqual([grown.map((text) => text?.length), grow.mock.callCount()], [[1, 300_001, 600_001], 3])
+  const rename = t.mock.fn((user: User | undefined) => ({ ...user!, email: `${user!.email}2` }))
+  const [, renamed] = await Promise.all([users.merge('ann', visit), users.merge('ann', rename)])
+  assert.deepEqual([renamed, rename.mock.callCount()], [{ email: 'ann@2', visits: 1 }, 1])
+})
+
+test('a range that has begun reads its first page although its snapshot is closed', async (t) => {
+  const { db, counts } = await start(t)
+  const snapshot = await db.snapshot()
+  const first = counts.at(snapshot).range()[Symbol.asyncIterator]().next()
+  snapshot.close()
+  assert.equal((await first).value.key, 'a')
+  await assert.rejects(snapshot.range()[Symbol.asyncIterator]().next(), { code: 'client.closed' })
+})
+
 test('an increment on the shard keeps the expiry and the lease, and has the errors of a merge', async (t) => {
   const { db, counts, requestsOf } = await start(t)
   const lease = await db.leases.grant(600_000)

@@ -155,9 +155,13 @@ export class RemoteReader extends BaseReader {
   }
 
   async *range(options: RangeOptions = {}): AsyncIterable<Entry<ReadBytes>> {
-    const { transport, turns } = this.remote
+    const { remote, scope } = this
+    if (options.limit !== 0) this.#assertOpen?.()
+    // The snapshot may be closed before the code has loaded, and the range then still reads its first page.
+    let pages = 0
+    const reader = new RemoteReader(remote, scope, () => pages++ && this.#assertOpen?.())
     // `close` waits for a turn, so a range that has begun can send its first request.
-    yield* (await turns.run('batch', [], transport.loadQueries, {}, 0)).scan(this, options)
+    yield* (await remote.turns.run('batch', [], remote.transport.loadQueries, {}, 0)).scan(reader, options)
   }
 }
 

@@ -34,6 +34,8 @@ export interface QueuedMerge {
   next?: QueuedMerge
   /** Set if it was sent with an earlier merge. It resolves to undefined after a conflict. */
   sent?: Promise<Merged | undefined>
+  /** Its result, if that did not fit into an earlier merge's request. It holds as long as the stored bytes are `from`. */
+  unsent?: (Merged & { readonly from: string | null }) | undefined
 }
 
 export interface Merged {
@@ -96,6 +98,7 @@ async function send(
       const step = stepOf(queued[steps.length], replaced, steps.length === 0 ? 'merge' : 'next merge', call)
       const { value } = step.write.operations[0]
       if (step.weight !== undefined || steps.length === 0) steps.push(step)
+      else queued[steps.length].unsent = { value: step.value, from: replaced && toLatin1(replaced.value) }
       // Half of the request stays free for the next step, whose size is known only once its function has run.
       weights += rebuilds.size > 0 ? Infinity : 2 * (step.weight ?? Infinity)
       replaced = value === undefined ? null : { revision: 1, value: bytesFrom(value) }
@@ -133,16 +136,18 @@ async function send(
   return await sent[0]
 }
 
-function stepOf(
-  { handle, key, bytes, change, options: { ttl, lease } }: QueuedMerge,
-  replaced: Replaced,
-  intent: AtomicWrite['intent'],
-  call: WriteOptions,
-): Step {
-  const { keyspace, remote } = handle.declaration
+function resultOf({ handle, key, change, unsent }: QueuedMerge, replaced: Replaced): unknown {
+  if (unsent && unsent.from === (replaced && toLatin1(replaced.value))) return unsent.value
   const decodeAgain = replaced ? (): unknown => handle.decodeValue(key, bytesFrom(replaced.value)) : undefined
   const made = merged(change, decodeAgain?.(), { keyspace: handle.name, key, isStrict: handle.isStrict, decodeAgain })
-  const value = made === undefined ? undefined : handle.validated(key, made)
+  return made === undefined ? made : handle.validated(key, made)
+}
+
+function stepOf(queued: QueuedMerge, replaced: Replaced, intent: AtomicWrite['intent'], call: WriteOptions): Step {
+  const { handle, key, bytes } = queued
+  const { ttl, lease } = queued.options
+  const { keyspace, remote } = handle.declaration
+  const value = resultOf(queued, replaced)
   const operation =
     value === undefined
       ? deleteOperation(keyspace, bytes)
