@@ -5,6 +5,8 @@
  */
 
 import { createHash, hash } from 'node:crypto'
+import { KiB } from '@orbitkv/base'
+import { encodeTextInto, utf8BytesPerCharMax } from '@orbitkv/bytes/portable'
 import { type Change, copyValue, engineErrors, keyspaceTable, putChange } from '@orbitkv/engine'
 import { slotOf } from '@orbitkv/routing'
 import type { Owner } from '@orbitkv/store'
@@ -14,6 +16,7 @@ import type { Idempotency, Write, WriteResult } from './messages.ts'
 export const receiptKeyspace = keyspaceTable.kv.receipts
 const formatVersion = 1
 const keyBytes = 18
+const scratch = new Uint8Array(16 * KiB)
 const offsets = { fingerprint: 1, revision: 9, deleted: 17, failedCondition: 21, end: 25 } as const
 
 /** Returns undefined if the write has no idempotency key or no mutations. */
@@ -29,9 +32,9 @@ export class Receipt {
   /** The write must have at least one mutation. */
   constructor(write: Write, idempotency: Idempotency) {
     const { key } = write.mutations[0]
-    this.#key = Buffer.alloc(keyBytes)
+    this.#key = Buffer.allocUnsafe(keyBytes)
     this.#key.writeUInt16BE(slotOf(key, 0, key.length))
-    hash('sha256', idempotency.key, 'buffer').copy(this.#key, 2)
+    this.#key.write(hash('sha256', idempotency.key, 'binary'), 2, 'latin1')
     this.#fingerprint = fingerprintOf(write)
     this.#retainMs = idempotency.retainMs
   }
@@ -66,12 +69,27 @@ export class Receipt {
 }
 
 function fingerprintOf({ mutations }: Write): Buffer {
-  const digest = createHash('sha256')
+  const parts: (string | Uint8Array)[] = []
   for (const mutation of mutations) {
-    if (mutation.keyspace !== undefined) digest.update(`in ${JSON.stringify(mutation.keyspace.name)} `)
-    digest.update(`${mutation.op} ${mutation.key.length} `).update(mutation.key)
-    if (mutation.op === 'delete') continue
-    digest.update(`${mutation.ttl ?? 0} ${mutation.lease ?? 0} ${mutation.value.length} `).update(mutation.value)
+    if (mutation.keyspace !== undefined) parts.push(`in ${JSON.stringify(mutation.keyspace.name)} `)
+    parts.push(`${mutation.op} ${mutation.key.length} `, mutation.key)
+    if (mutation.op === 'put')
+      parts.push(`${mutation.ttl ?? 0} ${mutation.lease ?? 0} ${mutation.value.length} `, mutation.value)
   }
-  return digest.digest().subarray(0, offsets.revision - offsets.fingerprint)
+  return Buffer.from(sha256Of(parts).slice(0, offsets.revision - offsets.fingerprint), 'latin1')
+}
+
+/** Returns the digest in Latin-1. Copying small parts together costs far less than a call of the hash for each. */
+function sha256Of(parts: readonly (string | Uint8Array)[]): string {
+  let end = 0
+  for (const part of parts) {
+    if (end + part.length * utf8BytesPerCharMax > scratch.length)
+      return parts.reduce((digest, one) => digest.update(one), createHash('sha256')).digest('binary')
+    if (typeof part === 'string') end += encodeTextInto(part, scratch, end)
+    else {
+      scratch.set(part, end)
+      end += part.length
+    }
+  }
+  return hash('sha256', scratch.subarray(0, end), 'binary')
 }
