@@ -13,18 +13,18 @@ const asciiLoopCharsMax = 64
 /** The maximum number of UTF-8 bytes per UTF-16 code unit. */
 export const utf8BytesPerCharMax = 3
 
-/** Writes `text` at the start of `target`, which must be large enough. Returns the number of bytes written. */
-export function encodeTextInto(text: string, target: Uint8Array): number {
+/** Writes `text` at `offset` of `target`, which must be large enough. Returns the number of bytes written. */
+export function encodeTextInto(text: string, target: Uint8Array, offset = 0): number {
   if (text.length <= asciiLoopCharsMax) {
     let i = 0
     for (; i < text.length; i++) {
       const char = text.charCodeAt(i)
       if (char > 0x7f) break
-      target[i] = char
+      target[offset + i] = char
     }
     if (i === text.length) return i
   }
-  return encoder.encodeInto(text, target).written
+  return encoder.encodeInto(text, offset ? target.subarray(offset) : target).written
 }
 
 export function encodeText(text: string): Uint8Array {

@@ -213,13 +213,10 @@ export class Batch {
   #packedRequest(body: Uint8Array, ifCached: boolean): Request {
     const { kind, query, keyspace, traceparent } = this.options
     const after = this.#after
-    if (
-      kind !== 'scan' &&
-      isStrong(query) &&
-      (keyspace ?? after ?? traceparent ?? query.snapshot ?? query.ack) === undefined
-    ) {
+    if (isStrong(query) && (keyspace ?? after ?? traceparent ?? query.snapshot ?? query.ack) === undefined) {
+      const read = kind === 'scan' ? kind : 'read'
       const operations: OperationsHead = {
-        kind: kind === 'write' ? kind : ifCached ? 'cached-read' : 'read',
+        kind: kind === 'write' ? kind : ifCached ? `cached-${read}` : read,
         timeout: Number(query.timeout),
         idempotencyTtl: Number(query.idempotencyTtl ?? 0),
         sequence: this.sequence ?? '',

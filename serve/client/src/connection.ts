@@ -21,7 +21,7 @@ import {
   type ReplyHead,
   readServerFrame,
   socketPath,
-  subprotocolV2,
+  takesOperations,
   writeFrame,
 } from '@orbitkv/wire'
 import { type Channel, errorOf, type Request, type Response, type StreamEvent } from './channel.ts'
@@ -60,7 +60,7 @@ export class Connection implements Channel {
   #output: ByteWriter | undefined
   /** The body received so far of a large frame that arrives split into `part` frames. */
   #parts: ByteWriter | undefined
-  #takesOperations = false
+  #protocol = ''
   #lastId = 0
   #timer: Timer | undefined
   #tick = 0
@@ -153,7 +153,7 @@ export class Connection implements Channel {
 
   #onOpen(protocol: string): void {
     if (this.state !== 'opening') return
-    this.#takesOperations = protocol === subprotocolV2
+    this.#protocol = protocol
     this.state = 'open'
     this.#noteAlive()
     this.#socket?.hold(false)
@@ -171,7 +171,7 @@ export class Connection implements Channel {
       this.#scheduleTick()
     }
     this.#exchanges.set(this.#lastId, exchange)
-    if (operations !== undefined && this.#takesOperations)
+    if (operations && takesOperations(this.#protocol, operations))
       this.#send(frameTypes.operations, this.#lastId, operations, body)
     else this.#send(frameTypes.request, this.#lastId, [method, url, headers], body)
     return this.#lastId

@@ -23,7 +23,7 @@ import {
   type RequestHead,
   readFrame,
   requestHeadOf,
-  subprotocolV2,
+  takesOperations,
   wireErrors,
   writeFrame,
 } from '@orbitkv/wire'
@@ -218,7 +218,11 @@ export class SocketSession {
   #handle({ type, id, head, body }: Frame): void {
     const exchange = this.#exchanges.get(id)
     if (type === frameTypes.request && exchange === undefined && isRequestHead(head)) this.#start(id, head, body)
-    else if (type === frameTypes.operations && exchange === undefined && this.#socket.protocol === subprotocolV2) {
+    else if (
+      type === frameTypes.operations &&
+      exchange === undefined &&
+      takesOperations(this.#socket.protocol, head as OperationsHead)
+    ) {
       this.#start(id, requestHeadOf(head as OperationsHead), body, true)
     } else if (type === frameTypes.ping) this.#send(frameTypes.pong, id, this.#options.isReady())
     else if (type === frameTypes.cancel) {
@@ -328,7 +332,7 @@ export class SocketSession {
       : outgoing
     // In this protocol a token's revisions have no leading zero. A client adds it to ask for `routing.session_lost`.
     headers['orbit-session'] &&= headers['orbit-session'].replaceAll('.0', '.')
-    if (wantsResults && status === 200) this.#send(frameTypes.results, id, headers['orbit-session'], body ?? '')
+    if (wantsResults && status === 200) this.#send(frameTypes.results, id, headers['orbit-session'] ?? '', body ?? '')
     else this.#send(frameTypes.reply, id, [status, headers], body ?? '')
   }
 

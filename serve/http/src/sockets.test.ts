@@ -99,6 +99,19 @@ test('a frame of operations needs version 2 and a whole head, and its options ar
   assert.equal(codeOf(frames[0]), 'http.bad_request')
 })
 
+test('version 3 takes a scan in a frame of operations', async (t) => {
+  const server = await serve(t, await openShards(t))
+  await server.send('PUT /v1/kv/a', 'one')
+  const { socket } = await open(t, server, [...bothVersions, 'orbitkv.v3'])
+  const scan = '00000015 06 00 00 00000000 00 00000001 00000000 00 00 00 00 00'
+  const page = '07 00000000 00000001 00000001 61 00000000 00 0000000000000001 0000000000000000 00000003 6f6e65'
+  for (const kind of ['04', '05']) {
+    socket.send(fromHex(`09 00000001 00000005 ${kind} 00000fa0 ${scan}`))
+    const { type, body } = readFrame(new ByteReader((await once(socket, 'message'))[0]))
+    assert.deepEqual([type, toHex(body)], [frameTypes.results, toHex(fromHex(page))])
+  }
+})
+
 test('the golden token record grants its rights', async (t) => {
   const shards = await openShards(t)
   const { send } = await serve(t, shards)

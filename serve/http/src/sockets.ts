@@ -7,7 +7,14 @@
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
 import type { Timer } from '@orbitkv/runtime'
-import { authorizationPrefix, messageBytesMax, subprotocol, subprotocolV2, Unmasker } from '@orbitkv/wire'
+import {
+  authorizationPrefix,
+  messageBytesMax,
+  subprotocol,
+  subprotocolV2,
+  subprotocolV3,
+  Unmasker,
+} from '@orbitkv/wire'
 import { WebSocketServer } from 'ws'
 import type { Sender } from './access.ts'
 import type { ConnectionSocket } from './connection-socket.ts'
@@ -37,7 +44,7 @@ export class Sockets {
     clientTracking: false,
     maxPayload: messageBytesMax,
     autoPong: false,
-    handleProtocols: (offered) => (offered.has(subprotocolV2) ? subprotocolV2 : subprotocol),
+    handleProtocols: (offered) => [subprotocolV3, subprotocolV2].find((name) => offered.has(name)) ?? subprotocol,
   })
   readonly #sessions = new Set<SocketSession>()
   #sweeper: Timer | undefined

@@ -1,6 +1,6 @@
 /** Sequential writing and bounds-checked reading of big-endian fields. A blob is a u32 length and that many bytes. */
 
-import { copyBytes, decodeText, encodeTextInto, utf8BytesPerCharMax } from '@orbitkv/bytes/portable'
+import { decodeText, encodeTextInto, utf8BytesPerCharMax } from '@orbitkv/bytes/portable'
 import { wireErrors } from './errors.ts'
 
 const capacityMin = 256
@@ -48,7 +48,7 @@ export class ByteWriter {
 
   raw(bytes: Uint8Array): void {
     this.#reserve(bytes.length)
-    copyBytes(this.#bytes, this.length, bytes, 0, bytes.length)
+    this.#bytes.set(bytes, this.length)
     this.length += bytes.length
   }
 
@@ -60,21 +60,9 @@ export class ByteWriter {
       return
     }
     this.#reserve(4 + utf8BytesPerCharMax * value.length)
-    const start = this.length + 4
-    const bytes = this.#setShortAscii(start, value) ? value.length : encodeTextInto(value, this.#bytes.subarray(start))
+    const bytes = encodeTextInto(value, this.#bytes, this.length + 4)
     this.#setU32(this.length, bytes)
     this.length += 4 + bytes
-  }
-
-  /** For most keys, calling the encoder costs more than this loop. */
-  #setShortAscii(offset: number, text: string): boolean {
-    if (text.length > 48) return false
-    for (let at = 0; at < text.length; at++) {
-      const code = text.charCodeAt(at)
-      if (code > 0x7f) return false
-      this.#bytes[offset + at] = code
-    }
-    return true
   }
 
   #setU32(offset: number, value: number): void {
@@ -141,7 +129,7 @@ export class ByteReader {
 
 export function decodeJson(bytes: Uint8Array): unknown {
   try {
-    return JSON.parse(decodeShortText(bytes))
+    return JSON.parse(decodeText(bytes))
   } catch (cause) {
     throw wireErrors.malformed({ problem: 'a field is not JSON' }, cause)
   }
@@ -151,7 +139,7 @@ export function decodeShortText(bytes: Uint8Array): string {
   return isShortAscii(bytes) ? String.fromCharCode.apply(null, bytes as unknown as number[]) : decodeText(bytes)
 }
 
-/** Most heads are, and calling the decoder costs more than parsing them. */
+/** Most names are, and calling the decoder costs more than this check. */
 function isShortAscii(bytes: Uint8Array): boolean {
   if (bytes.length > 256) return false
   for (let at = 0; at < bytes.length; at++) if (bytes[at]! > 0x7f) return false

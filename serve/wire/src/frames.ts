@@ -8,7 +8,8 @@
  */
 
 import { KiB, MiB } from '@orbitkv/base'
-import { type ByteReader, type ByteWriter, decodeJson, decodeShortText } from './bytes.ts'
+import { decodeText } from '@orbitkv/bytes/portable'
+import { type ByteReader, type ByteWriter, decodeJson } from './bytes.ts'
 import { wireErrors } from './errors.ts'
 import { type OperationsHead, readOperationsHead, writeOperationsHead } from './operations.ts'
 
@@ -20,6 +21,8 @@ export const sharedStreamsMax = 100
 export const subprotocol = 'orbitkv.v1'
 /** Offered beside `subprotocol`. A server that chooses it takes `operations` frames. */
 export const subprotocolV2 = 'orbitkv.v2'
+/** A server that chooses this one also takes scans in `operations` frames. The names sort by version. */
+export const subprotocolV3 = 'orbitkv.v3'
 /** Browsers cannot set headers, so they offer `Authorization` as a second subprotocol: this prefix and its base64url. */
 export const authorizationPrefix = 'orbitkv.authorization.'
 
@@ -57,6 +60,11 @@ export interface Frame {
   readonly body: Uint8Array
 }
 
+/** Whether a connection with this subprotocol takes an `operations` frame with this head. */
+export function takesOperations(protocol: string, { kind }: OperationsHead): boolean {
+  return protocol >= (kind.endsWith('scan') ? subprotocolV3 : subprotocolV2)
+}
+
 export function writeFrame(
   writer: ByteWriter,
   type: FrameType,
@@ -92,6 +100,6 @@ function readFrameWith(reader: ByteReader, decode: typeof decodeHead): Frame {
 }
 
 function decodeHead(type: FrameType, head: Uint8Array): unknown {
-  if (type === frameTypes.results) return decodeShortText(head)
+  if (type === frameTypes.results) return decodeText(head)
   return head.length === 0 ? undefined : decodeJson(head)
 }

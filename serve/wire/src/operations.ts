@@ -7,9 +7,9 @@
 import { ByteReader, type ByteWriter, decodeShortText } from './bytes.ts'
 import { wireErrors } from './errors.ts'
 import type { RequestHead } from './frames.ts'
-import { packedReadPath, packedWritePath, sequenceHeader } from './packed.ts'
+import { packedReadPath, packedScanPath, packedWritePath, sequenceHeader } from './packed.ts'
 
-const kinds = ['read', 'cached-read', 'write'] as const
+const kinds = ['read', 'cached-read', 'write', 'scan', 'cached-scan'] as const
 
 export interface OperationsHead {
   readonly kind: (typeof kinds)[number]
@@ -29,7 +29,7 @@ export function requestHeadOf({ kind, timeout, idempotencyTtl, sequence }: Opera
     const url =
       kind === 'write'
         ? `${packedWritePath}?timeout=${timeout}&idempotencyTtl=${idempotencyTtl}`
-        : `${packedReadPath}?timeout=${timeout}${kind === 'cached-read' ? '&ifCached=true' : ''}`
+        : `${kind.endsWith('scan') ? packedScanPath : packedReadPath}?timeout=${timeout}${kind.startsWith('cached') ? '&ifCached=true' : ''}`
     last = { timeout, idempotencyTtl, url }
     urls.set(kind, last)
   }

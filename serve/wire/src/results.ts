@@ -1,6 +1,7 @@
 /** The reply to a packed body: for each operation in order, a u8 tag and the fields of that tag. */
 
-import { ByteReader, type ByteWriter, decodeJson, decodeShortText } from './bytes.ts'
+import { decodeText } from '@orbitkv/bytes/portable'
+import { ByteReader, type ByteWriter, decodeJson } from './bytes.ts'
 import { wireErrors } from './errors.ts'
 
 const tags = { absent: 1, entry: 2, written: 3, deleted: 4, error: 5, outcome: 6, page: 7, snapshot: 8 } as const
@@ -135,7 +136,7 @@ export function readResults(body: Uint8Array, keep: (view: Uint8Array) => Uint8A
       case tags.page:
         return readPage()
       case tags.snapshot:
-        return { snapshot: decodeShortText(reader.blob()), entry: readResult() as PackedEntry | undefined }
+        return { snapshot: decodeText(reader.blob()), entry: readResult() as PackedEntry | undefined }
       default:
         throw wireErrors.malformed({ problem: 'unknown result' })
     }
@@ -153,12 +154,12 @@ export function readResults(body: Uint8Array, keep: (view: Uint8Array) => Uint8A
   }
 
   function readPage(): PackedPage {
-    const cursor = decodeShortText(reader.blob()) || undefined
+    const cursor = decodeText(reader.blob()) || undefined
     const entries: PackedPageEntry[] = []
     for (let count = reader.u32(); count > 0; count--) {
       const key = keep(reader.blob())
       const keyOffset = reader.u32()
-      const type = reader.u8() && decodeShortText(reader.blob())
+      const type = reader.u8() && decodeText(reader.blob())
       const revision = reader.u64()
       const expiresAt = reader.u64()
       const entry: PackedPageEntry = { key, value: keep(reader.blob()), revision }
