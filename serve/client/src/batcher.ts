@@ -121,7 +121,7 @@ export class Batcher {
   readonly #turns: KeyTurns
   readonly #lanes = new Lanes()
   readonly #groups = new Map<string, Group>()
-  #unsent: BatchTurn[] = []
+  #unsent = new Set<BatchTurn>()
   /** The size of the last write batch. The next one preallocates this much, so that its buffer seldom has to grow. */
   #lastWriteBytes = 0
 
@@ -209,6 +209,8 @@ export class Batcher {
     const range = nodes.rangeOf(slot ?? 0)
     const open = last === undefined ? batches[range] : last.followers?.[range + sharedOptionsOf(group)]
     if (!isFirst && open?.hasRoom(weight)) return open
+    // A full request of scans leaves at once, so that the server reads it while this client decodes other pages.
+    if (open && options.kind === 'scan' && this.#unsent.delete(open)) void open.start(this.#transport, this.#lanes)
     const expectedBytes = options.kind === 'write' && last === undefined ? this.#lastWriteBytes : 0
     const turn = new BatchTurn(new Batch(this.#transport, options, slot, expectedBytes), group, this.#turns, last)
     if (last === undefined) batches[range] = turn
@@ -216,13 +218,13 @@ export class Batcher {
       last.followers ??= {}
       last.followers[range + sharedOptionsOf(group)] = turn
     }
-    this.#unsent.push(turn)
+    this.#unsent.add(turn)
     return turn
   }
 
   readonly #flush = (): void => {
     const turns = this.#unsent
-    this.#unsent = []
+    this.#unsent = new Set()
     this.#groups.clear()
     for (const turn of turns) {
       const { options, bytes } = turn.batch
