@@ -164,6 +164,24 @@ test('the backup job mounts the volumes that hold its certificates', { skip: noH
     )
 })
 
+test('a setting that takes yes, no, on or off takes it without quotes', { skip: noHelm }, async (t) => {
+  const { helm } = tools(temporaryFolder(t).path)
+  for (const [answer, state] of [
+    ['no', 'off'],
+    ['yes', 'on'],
+  ]) {
+    const values = `auth: { existingSecret: own }
+backup: { target: "s3://bucket/orbit" }
+config:
+  redis: { tls_port: 7380, tls_only: true, tls_cert_file: /crt, tls_key_file: /key, tls_auth_clients: "${answer}" }
+  store: { direct_commits: "${state}" }
+  cluster: { read_leases: "${state}" }`
+    const quoted = await helm('template orbit', values)
+    assert.equal(quoted.includes('ORBIT_CLIENT_CERT_FILE'), answer === 'yes')
+    assert.equal(await helm('template orbit', values.replaceAll(/"(\w+)"/g, '$1')), quoted)
+  }
+})
+
 test('the ServiceMonitor selects the metrics port, and the rules are those of alerts.yml', {
   skip: noHelm,
 }, async (t) => {

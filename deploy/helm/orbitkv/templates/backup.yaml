@@ -10,7 +10,7 @@
 {{- $tls := .Values.backup.tls | default dict }}
 {{- $redis := .Values.config.redis }}
 {{- with $tls.caFile | default $redis.tls_ca_cert_file }}{{ $_ := set $files "NODE_EXTRA_CA_CERTS" . }}{{ end }}
-{{- if ne ($redis.tls_auth_clients | default "yes") "no" }}
+{{- if not (has (toString $redis.tls_auth_clients) (list "no" "false")) }}
 {{- $_ := set $files "ORBIT_CLIENT_CERT_FILE" ($tls.certFile | default $redis.tls_cert_file) }}
 {{- $_ := set $files "ORBIT_CLIENT_KEY_FILE" ($tls.keyFile | default $redis.tls_key_file) }}
 {{- end }}

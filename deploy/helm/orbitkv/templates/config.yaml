@@ -22,6 +22,12 @@
 {{- $_ := set $config "etcd" (dict "host" "0.0.0.0") }}
 {{- end }}
 {{- $config = mergeOverwrite $config (deepCopy .Values.config) }}
+{{- /* YAML reads an unquoted yes, no, on or off as a boolean, but these settings take the word. */}}
+{{- range list (list "redis" "tls_auth_clients" "yes" "no") (list "store" "direct_commits" "on" "off") (list "cluster" "read_leases" "on" "off") }}
+{{- $section := get $config (index . 0) | default dict }}
+{{- $value := get $section (index . 1) }}
+{{- if kindIs "bool" $value }}{{ $_ := set $section (index . 1) (ternary (index . 2) (index . 3) $value) }}{{ end }}
+{{- end }}
 {{- /* The data is always on the pod's claim. */}}
 {{- range $config.persistence }}
 {{- if kindIs "map" . }}{{ $_ := unset . "data_dir" }}{{ end }}
