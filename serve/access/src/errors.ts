@@ -5,6 +5,10 @@ import { defineErrors } from '@orbitkv/base'
 export const accessErrors = defineErrors('access', {
   syntax: { retry: 'no', text: 'Syntax error' },
   unknown_command: { retry: 'no', text: 'Unknown command or category name in ACL' },
+  database_rule: {
+    retry: 'no',
+    text: "The rule '{rule}' limits a user to some databases, which this server cannot do; limit the user by key patterns, and delete the rule",
+  },
   first_argument: { retry: 'no', text: 'Allowing first-arg of a subcommand is not supported' },
   has_all_keys: {
     retry: 'no',

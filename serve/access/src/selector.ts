@@ -73,6 +73,10 @@ export class Selector {
     return this.#allKeys
   }
 
+  get hasKeyPatterns(): boolean {
+    return this.#keys.length > 0
+  }
+
   /** Whether the selector allows a command regardless of its arguments. */
   allowsAlways(command: number, usesChannels: boolean): boolean {
     return this.#allKeys && (this.#allChannels || !usesChannels) && this.commands.allows(command, noArgument)
@@ -87,6 +91,9 @@ export class Selector {
     else if (word === 'resetchannels') this.#setAllChannels(false)
     else if (word === 'allcommands') this.commands.setAll(true)
     else if (word === 'nocommands') this.commands.setAll(false)
+    else if (word === 'alldbs') {
+      // Valkey saves this rule for every user who is not limited to some databases.
+    } else if (word === 'resetdbs' || /^db=[\d,]*$/.test(word)) throw accessErrors.database_rule({ rule })
     else if (rule[0] === '~') this.#addKeys(rule.slice(1), true, true)
     else if (rule[0] === '%') this.#addKeysByUse(rule)
     else if (rule[0] === '&') this.#addChannels(rule.slice(1))

@@ -241,6 +241,18 @@ export class User {
     return this.#selectors.some((selector) => selector.allowsWritingPrefix(command, prefix))
   }
 
+  /**
+   * Whether a listing that has no key arguments may name this key. As in Redis, all names are open to a user who may run SCAN or
+   * KEYS. They are also open to a user without any key pattern, for whom a listing would otherwise always be empty.
+   */
+  mayKnowKey(bytes: Uint8Array, start: number, end: number): boolean {
+    const use = { bytes, start, end, isRead: false, isWritten: false }
+    if (this.#selectors.some((one) => one.allowsKey(use))) return true
+    if (!this.#selectors.some((one) => one.hasKeyPatterns)) return true
+    const listings = ['scan', 'keys'].flatMap((name) => this.#catalogue.numberOf(name) ?? [])
+    return this.#selectors.some(({ commands }) => listings.some((one) => commands.allows(one, () => undefined)))
+  }
+
   /** Whether any selector allows the channel or pattern, whatever the command. */
   allowsChannel(use: ChannelUse): boolean {
     return this.#selectors.some((selector) => selector.allowsChannel(use))

@@ -68,10 +68,13 @@ const depthRight: CatalogueEntry = {
   partOf: 'get',
 }
 
-/** The commands of Redis 7.0 to 7.4 that this server lacks. An ACL file of Redis may name them. */
+/** The commands of Redis 7.0 to 7.4 and Valkey 9.1 that this server lacks. An ACL file of theirs may name them. */
 const absentCommands = [
   'asking cluster|myshardid failover fcall fcall_ro migrate psync replconf restore-asking sync',
   'hexpire hexpireat hexpiretime hpersist hpexpire hpexpireat hpexpiretime hpttl httl',
+  'client|capa client|import-source clusterscan delifeq hgetdel hgetex hsetex msetex script|show',
+  'cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots cluster|slot-stats cluster|syncslots',
+  'commandlog commandlog|get commandlog|help commandlog|len commandlog|reset',
 ].flatMap((line) => line.split(' '))
 
 /** The commands that access rules can name. */

@@ -86,7 +86,8 @@ const aboutSlots: readonly CommandSpec[] = [
     complexity: 'O(N) for N keys on the server',
     summary: 'Lists keys in a slot.',
     syntax: 'slot count',
-    difference: 'Scans database 0 until it has found enough keys.',
+    difference:
+      'Scans database 0 until it has found enough keys. A user who may run neither `SCAN` nor `KEYS` gets only those that match its patterns.',
     run: (call) => {
       const slot = slotAt(call)
       const count = numberAt(call, 3)
@@ -220,12 +221,13 @@ function slotAt(call: Call): number {
   return slot
 }
 
-function keysInSlot({ databases, limits }: Call, slot: number, count: number): Uint8Array[] {
+function keysInSlot({ databases, limits, session }: Call, slot: number, count: number): Uint8Array[] {
   const keys: Uint8Array[] = []
   let keysBytes = 0
   if (count === 0) return keys
   for (const { bytes, keyStart, keyBytes } of databases.ownerOf(0).range(redisKeyspace, {})) {
     if (slotOf(bytes, keyStart, keyStart + keyBytes) !== slot) continue
+    if (!session.user.mayKnowKey(bytes, keyStart, keyStart + keyBytes)) continue
     keys.push(bytes.slice(keyStart, keyStart + keyBytes))
     keysBytes += keyBytes
     if (keysBytes > limits.outputBytesMax)
