@@ -121,6 +121,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses {{ humanizePercentage $value }} of its memory"
+      # A cache that evicts is meant to be full, so only the keys that cannot be evicted count.
+      - alert: OrbitMaxmemoryHigh
+        expr: orbit_maxmemory_held_ratio > ignoring (signal) orbit_alert_threshold{signal="memory_usage"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A store on {{ $labels.instance }} holds {{ humanizePercentage $value }} of its share of maxmemory"
       # The second term covers nodes that have not been upgraded yet, which report only their own files.
       - alert: OrbitDiskHigh
         expr: |

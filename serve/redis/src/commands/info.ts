@@ -106,7 +106,7 @@ function server(call: Call): Lines {
     io_threads_active: 0,
     data_path: facts.store.path,
     backend: facts.store.backend,
-    durability: facts.store.durability,
+    durability: server.gate.durability ?? facts.store.durability,
   }
 }
 
@@ -133,8 +133,12 @@ function clients({ server, limits }: Call): Lines {
 }
 
 function memory({ server }: Call): Lines {
-  const { usedBytes: used, peakBytes: peak, heapTotalBytes, residentBytes: rss } = processMemory()
+  const { usedBytes: allocated, peakBytes, heapTotalBytes, residentBytes: rss } = processMemory()
   const { store } = server.info()
+  const { bytesMax } = server.memoryLimit
+  // Monitoring tools divide `used_memory` by `maxmemory`. Each shard has an equal share of that, so the fullest decides.
+  const used = bytesMax === 0 ? allocated : Math.round(store.cacheUsedRatio * bytesMax)
+  const peak = Math.max(peakBytes, used)
   return {
     used_memory: used,
     used_memory_human: formatBytes(used),
@@ -143,11 +147,11 @@ function memory({ server }: Call): Lines {
     used_memory_peak: peak,
     used_memory_peak_human: formatBytes(peak),
     used_memory_peak_perc: percentOf(used, peak),
-    used_memory_overhead: Math.max(0, used - store.indexBytes),
+    used_memory_overhead: Math.max(0, allocated - store.indexBytes),
     used_memory_startup: 0,
     used_memory_dataset: store.indexBytes,
-    used_memory_dataset_perc: percentOf(store.indexBytes, used),
-    allocator_allocated: used,
+    used_memory_dataset_perc: percentOf(store.indexBytes, allocated),
+    allocator_allocated: allocated,
     allocator_active: heapTotalBytes,
     allocator_resident: rss,
     used_memory_lua: 0,
@@ -156,8 +160,8 @@ function memory({ server }: Call): Lines {
     number_of_cached_scripts: server.scripts.count,
     number_of_functions: 0,
     number_of_libraries: 0,
-    mem_fragmentation_ratio: (rss / used).toFixed(2),
-    mem_fragmentation_bytes: rss - used,
+    mem_fragmentation_ratio: (rss / allocated).toFixed(2),
+    mem_fragmentation_bytes: rss - allocated,
     mem_not_counted_for_evict: 0,
     mem_replication_backlog: 0,
     mem_total_replication_buffers: 0,
@@ -166,8 +170,9 @@ function memory({ server }: Call): Lines {
     mem_cluster_links: 0,
     mem_aof_buffer: 0,
     mem_allocator: 'v8',
-    maxmemory: server.memoryLimit.bytesMax,
-    maxmemory_human: formatBytes(server.memoryLimit.bytesMax),
+    maxmemory: bytesMax,
+    maxmemory_human: formatBytes(bytesMax),
+    maxmemory_used: store.cacheBytes,
     maxmemory_policy: server.memoryLimit.policy,
     active_defrag_running: 0,
     lazyfree_pending_objects: 0,
@@ -182,7 +187,7 @@ function percentOf(part: number, whole: number): string {
 function persistence({ server }: Call): Lines {
   const { saves } = server
   const { store } = server.info()
-  const isDurable = store.durability !== 'none'
+  const isDurable = (server.gate.durability ?? store.durability) !== 'none'
   return {
     loading: 0,
     async_loading: 0,

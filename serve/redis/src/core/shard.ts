@@ -65,6 +65,11 @@ export interface StoreTotals
   extends Pick<StoreStats, (typeof summed)[number] | 'path' | 'backend' | 'durability' | 'writeFailure'> {
   readonly evictions: number
   readonly revisionMax: number
+  /** The bytes that count against `maxmemory`. They are counted only while it is set. */
+  readonly cacheBytes: number
+  /** The share of its limit that the fullest store uses, and the share that it cannot evict. */
+  readonly cacheUsedRatio: number
+  readonly cacheHeldRatio: number
   /** Sums a numeric field of the engines' `details`. */
   detail(name: string): number
 }
@@ -73,6 +78,7 @@ export function totalsOf(stores: readonly StoreStats[]): StoreTotals {
   const sum = (of: (stats: StoreStats) => number): number => stores.reduce((total, stats) => total + of(stats), 0)
   const sums = Object.fromEntries(summed.map((name) => [name, sum((stats) => stats[name])]))
   const { path = '', backend = '', durability = 'always' } = stores[0] ?? {}
+  const caches = stores.flatMap(({ cache }) => cache ?? [])
   return {
     ...(sums as Record<(typeof summed)[number], number>),
     path,
@@ -80,6 +86,12 @@ export function totalsOf(stores: readonly StoreStats[]): StoreTotals {
     durability,
     writeFailure: stores.find(({ writeFailure }) => writeFailure !== '')?.writeFailure ?? '',
     evictions: sum(({ cache }) => cache?.evictions ?? 0),
+    cacheBytes: sum(({ cache }) => cache?.bytes ?? 0),
+    cacheUsedRatio: Math.max(0, ...caches.map(({ bytes, bytesMax }) => bytes / bytesMax)),
+    cacheHeldRatio: Math.max(
+      0,
+      ...caches.map(({ bytes, evictableBytes, bytesMax }) => (bytes - evictableBytes) / bytesMax),
+    ),
     detail: (name) => sum(({ details }) => Number(details[name] ?? 0)),
     revisionMax: Math.max(0, ...stores.map(({ revision }) => revision)),
   }

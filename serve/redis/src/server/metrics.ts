@@ -121,6 +121,12 @@ function storeFamilies(server: ServerView, store: StoreTotals): Family[] {
     gauge('orbit_keys', 'User keys in all replicas on this node.', server.userKeys()),
     gauge('orbit_records', 'Live records: keys, collection elements and internal records.', store.keysLive),
     gauge('orbit_index_bytes', 'Memory used by the indexes.', store.indexBytes),
+    gauge('orbit_maxmemory_used_bytes', 'Bytes that count against maxmemory, or 0 if it is not set.', store.cacheBytes),
+    nodeGauge(
+      'orbit_maxmemory_held_ratio',
+      'How much of its share of maxmemory the fullest store has filled with keys that cannot be evicted.',
+      store.cacheHeldRatio,
+    ),
     nodeGauge('orbit_revision', 'The latest revision.', store.revisionMax),
     gauge(
       'orbit_durable_lag_batches',

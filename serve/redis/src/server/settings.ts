@@ -115,7 +115,7 @@ function syncSetting(server: ServerView, shards: Shards): Setting {
 /** Read-only Redis settings that tools query. */
 function fixedSettings(server: ServerView): Record<string, () => string | number> {
   return {
-    appendonly: () => (server.info().store.durability === 'none' ? 'no' : 'yes'),
+    appendonly: () => ((server.gate.durability ?? server.info().store.durability) === 'none' ? 'no' : 'yes'),
     bind: () => server.address.host,
     'cluster-enabled': () => (server.isCluster ? 'yes' : 'no'),
     daemonize: () => 'no',
