@@ -63,7 +63,13 @@ export { realRandomUint32 } from './system-randomness.ts'
 export { threadDiskReads } from './thread-reads.ts'
 export { every, everyAsync } from './ticker.ts'
 export { sliceStepsMax, TimeSlice } from './time-slice.ts'
-export { type ClientCertificates, createTlsNetwork, type TlsNetwork, type TlsOptions } from './tls-network.ts'
+export {
+  type ClientCertificates,
+  createTlsNetwork,
+  type TlsNetwork,
+  type TlsOptions,
+  tooManyHandshakes,
+} from './tls-network.ts'
 export { keepAllocatorTrimmed } from './trim-allocator.ts'
 export { mappingFaults, noteUnreadable, readOrZeros, readOrZerosAsync, unreadableBlocks } from './unreadable.ts'
 export { keepAliveUntil, shareOfBacklog, shareOfRate, UpkeepJob, upkeepPieceBytes } from './upkeep.ts'

@@ -33,7 +33,7 @@ export type HandshakeFailed = (remote: Address, reason: string) => void
 
 const handshakeMsMax = 10_000
 const handshakesMax = 1024
-const tooManyHandshakes = 'too many handshakes are in progress'
+export const tooManyHandshakes: string = 'too many handshakes are in progress'
 
 export interface TlsOptions {
   /** The certificate and its chain, in PEM. */

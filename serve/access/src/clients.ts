@@ -57,6 +57,15 @@ export class ClientTable {
   inputBytes = 0
   /** Connections closed to stay within the budget, and logins refused by the limit for a user. */
   readonly dropped = { buffers: 0, user_connections: 0 }
+  /** Connections that a listener has closed at once because it was full. `tls` counts those that found no room for a handshake. */
+  readonly turnedAway: Record<ClientProtocol | 'tls', number> = {
+    redis: 0,
+    http: 0,
+    websocket: 0,
+    etcd: 0,
+    orders: 0,
+    tls: 0,
+  }
   /** The one message of more than half the budget that does not count towards it, until its connection holds nothing. */
   #oversized: { readonly client: ClientEntry; readonly bytes: number } | undefined
   readonly #counters: BigInt64Array

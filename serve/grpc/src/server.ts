@@ -116,6 +116,7 @@ export class GrpcServer {
     const accept = (socket: Socket): void => this.#detectProtocol(socket)
     this.#listener = options.tls ? tls.createServer(tlsServerOptions(options.tls), accept) : net.createServer(accept)
     this.#listener.maxConnections = connectionsMax
+    this.#listener.on('drop', () => this.#clients.turnedAway[options.protocol ?? 'etcd']++)
     this.#listener.on('tlsClientError', (error: NodeJS.ErrnoException, socket: tls.TLSSocket) => {
       const reason = socket.authorizationError ?? (error.code?.startsWith('ERR_SSL_') ? error.code : undefined)
       if (reason) options.onTlsRefusal?.(socket.remoteAddress ?? '', String(reason))

@@ -32,6 +32,8 @@ export interface ListenerOptions extends ListenOptions {
 export interface HttpListener {
   readonly address: Address
   readonly connections: number
+  /** The connections that it has closed at once because it was full. */
+  readonly turnedAway: number
   /**
    * Takes the connection of a request away from HTTP; the caller then limits its waits. Undefined if it has closed. Node's own
    * `upgrade` event would also take the requests that merely offer another protocol, as `curl --http2` does.
@@ -70,6 +72,7 @@ export async function listenHttp(options: ListenerOptions, handle: RequestListen
 
   const accept = (connection: Connection): void => {
     if (count() >= options.connectionsMax) {
+      clients.turnedAway.http++
       connection.destroy()
       return
     }
@@ -102,6 +105,9 @@ export async function listenHttp(options: ListenerOptions, handle: RequestListen
     address: listener.address,
     get connections() {
       return count()
+    },
+    get turnedAway() {
+      return clients.turnedAway.http
     },
     detach(socket) {
       if (!(socket instanceof ConnectionSocket) || socket.destroyed) return undefined

@@ -27,6 +27,8 @@ export interface MetricsOptions {
 
 export interface MetricsPage {
   readonly address: Address
+  /** The connections that it has closed at once because it was full. */
+  readonly turnedAway: number
   close(): Promise<void>
 }
 

@@ -290,10 +290,15 @@ const config: Command = {
   name: 'config',
   summary: 'check or show the configuration',
   description: [
-    'Flags override ORBIT_* variables, which override orbit.toml. `check` lists errors, keys without effect, and each effective value with its source. `show` prints the effective values as TOML.',
+    'Flags override ORBIT_* variables, which override orbit.toml. `check` lists each effective value with its source, who can get in on each port, and what a restart would change. It ends with its errors and notes. `show` prints the effective values as TOML.',
   ],
   operands: [{ name: 'ACTION', help: 'The action to run.', required: true, choices: ['check', 'show'] }],
   flags: [
+    {
+      name: 'strict',
+      kind: 'switch',
+      help: 'Exit with an error for a note too, and test that no other program has the ports.',
+    },
     {
       name: 'skip-files',
       kind: 'switch',
@@ -303,7 +308,7 @@ const config: Command = {
     ...commonFlags,
   ],
   examples: [
-    { line: 'orbit config check', does: 'check before a restart' },
+    { line: 'orbit config check --strict', does: 'check before a restart' },
     { line: 'orbit config check --config /etc/orbit.toml --json', does: 'check a specific file and print JSON' },
     { line: 'orbit config show > orbit.toml', does: 'generate a starting configuration' },
   ],

@@ -2,7 +2,7 @@
 
 import { passwordVariable } from '@orbitkv/transfer/targets'
 import { type Client, type ConnectOptions, connect } from 'orbitkv/client'
-import { readPem } from '../config/pem.ts'
+import { readPem, readPrivateKey } from '../config/pem.ts'
 import type { Context } from './context.ts'
 import { defaultUrl, urlOf } from './flags.ts'
 import { ownLogin, ownUrl } from './own-server.ts'
@@ -20,7 +20,7 @@ export function connectApi(
   listedBy = url,
 ): Promise<Client> {
   const { ORBIT_CLIENT_CERT_FILE: certFile, ORBIT_CLIENT_KEY_FILE: keyFile, [passwordVariable]: password } = context.env
-  const tls = certFile && { cert: readPem(certFile), key: readPem(keyFile || certFile) }
+  const tls = certFile && { cert: readPem(certFile), key: readPrivateKey(keyFile || certFile) }
   // A password that is meant for TLS must not go out in plain text.
   const own = ownLogin(context, listedBy.startsWith('https:') && !url.startsWith('https:') ? url : listedBy)
   const check = own.tls && { checkServerIdentity: own.tls.checkServerIdentity }

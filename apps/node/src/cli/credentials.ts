@@ -3,7 +3,8 @@
 import { createSecureContext } from 'node:tls'
 import { type Credentials, passwordVariable } from '@orbitkv/transfer/targets'
 import type { Env } from '../config/load.ts'
-import { readPem, unreadablePem } from '../config/pem.ts'
+import { passphraseFault, readPem, unreadablePem } from '../config/pem.ts'
+import { cliErrors } from '../errors.ts'
 import type { Context } from './context.ts'
 import { ownLogin } from './own-server.ts'
 
@@ -24,6 +25,8 @@ export function identityOf({
   const cert = readPem(certFile)
   // Without a key file, the certificate file must also hold the private key.
   const key = keyFile === '' ? cert : readPem(keyFile)
+  const reason = passphraseFault(keyFile || certFile, key)
+  if (reason !== undefined) throw cliErrors.tls_file({ path: keyFile || certFile, reason })
   try {
     return { identity: createSecureContext({ cert, key }) }
   } catch (error) {

@@ -225,6 +225,7 @@ export async function openFolder(
   location: Pick<StoreLocation, 'directory'> = { directory: '' },
 ): Promise<Store> {
   const options = await folderOptions(context.config, location)
+  if (purpose === 'create') (await import('../directory/creation.ts')).assertMayCreate(context.config)
   // Imported lazily: a command that talks to a server starts in half the time without the storage engines.
   const { open, openConfig } = await import('orbitkv')
   const { dataBytesOf } = await import('@orbitkv/store')

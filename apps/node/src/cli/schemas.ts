@@ -7,6 +7,7 @@ import { assert } from '@orbitkv/base'
 import { actorSchemas } from './commands/actors/schemas.ts'
 import { clientSchemas } from './commands/clients/command.ts'
 import { clusterSchemas } from './commands/cluster/schemas.ts'
+import { configSchema } from './commands/config-schema.ts'
 import { debugSchemas } from './commands/debug/command.ts'
 import { diskSchemas } from './commands/disk/command.ts'
 import { ordersSchemas } from './commands/orders/schemas.ts'
@@ -513,35 +514,7 @@ export const schemas = {
       ),
     },
   },
-  config: {
-    name: 'config check, config show',
-    where: 'standard output, one document, even if the configuration is invalid',
-    fields: {
-      ok: boolean('Whether the configuration is valid.'),
-      file: nullable(text('The file that was read; null if there is none.')),
-      faults: list('The errors.', {
-        key: text('The key, or the unknown name as written.'),
-        value: nullable({ type: 'any', means: 'The given value.' }),
-        origin: text('File and line, variable or flag.'),
-        fault: text('The problem and its remedy.'),
-      }),
-      notes: list('Keys that are set but have no effect.', {
-        key: text('The key.'),
-        origin: text('File and line, variable or flag.'),
-        note: text('Why it has no effect.'),
-      }),
-      values: list('Every key.', {
-        key: text('The key.'),
-        value: { type: 'any', means: 'The effective value; bytes and milliseconds as numbers.' },
-        origin: text('File and line, variable, flag, or "default".'),
-        variable: text('The variable that sets it.'),
-        acts: boolean('Whether it has an effect.'),
-        recorded: optional(
-          object("What commands take from the store's record instead: its `option` of `open`, `value` and `origin`."),
-        ),
-      }),
-    },
-  },
+  config: configSchema,
   error: {
     name: 'any command that fails',
     where: 'standard error, one document as the last line; the exit code is as without --json',

@@ -80,7 +80,7 @@ const ownKeys = [
   configKey('persistence.mmap.data_dir', folderSetting(), { aliases: ['ORBIT_DATA_DIR'] }),
   configKey(
     'persistence.mmap.create_if_missing',
-    flag({ default: true, why: 'if false, the server does not start without an existing store, on any backend' }),
+    flag({ default: true, why: 'if false, neither the server nor a command creates a missing store, on any backend' }),
   ),
   configKey('persistence.mmap.sync_mode', syncModeSetting()),
   configKey(

@@ -46,6 +46,8 @@ export interface ConfigNote {
   readonly origin: Origin
   readonly note: string
   readonly remedy?: string | undefined
+  /** JSON lists it only with --strict, because a script may expect no notes for a configuration that works. */
+  readonly isStrict?: boolean | undefined
 }
 
 export interface EffectiveValue {

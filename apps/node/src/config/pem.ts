@@ -1,6 +1,7 @@
 /** Reads and parses the certificates and keys that a configuration names. */
 
 import type { X509Certificate } from 'node:crypto'
+import { networkErrors } from '@orbitkv/runtime'
 import { cliErrors } from '../errors.ts'
 import { readOperatorFile, whyUnreadable } from './operator-file.ts'
 
@@ -11,6 +12,25 @@ export function readPem(path: string): string {
   } catch (error) {
     throw unreadablePem(path, error)
   }
+}
+
+/** Reads a private key. Throws `cli.tls_file` if it is unreadable, and `network.tls_unusable` if it has a passphrase. */
+export function readPrivateKey(path: string): string {
+  const pem = readPem(path)
+  const reason = passphraseFault(path, pem)
+  if (reason !== undefined) throw networkErrors.tls_unusable({ reason })
+  return pem
+}
+
+/** OpenSSL's own error for such a key is about an interrupted prompt. */
+export function passphraseFault(path: string, pem: string): string | undefined {
+  if (!/^(-----BEGIN ENCRYPTED PRIVATE KEY-----|Proc-Type: 4,ENCRYPTED)/m.test(pem)) return undefined
+  return `the key has a passphrase; remove it with \`openssl pkey -in ${path} -out NEW_FILE\``
+}
+
+/** Reads a certificate, its key and a CA bundle. An empty path gives an empty text. */
+export function readTlsFiles([certificate, key, authorities]: readonly string[]): [string, string, string] {
+  return [certificate && readPem(certificate), key && readPrivateKey(key), authorities && readPem(authorities)]
 }
 
 export function unreadablePem(path: string, error: unknown): Error {

@@ -138,7 +138,7 @@ export function shardsInMemory({ workers, shards }: OpenShardFolderOptions): Sha
 }
 
 /** Rejects a directory that has no `shards.json` but contains other files. */
-function refuseOthers(disk: Disk, path: string): void {
+export function refuseOthers(disk: Disk, path: string): void {
   const names = entriesOf(disk, path)
   if (names.includes(manifestName)) throw cliErrors.not_sharded({ path })
   const foreign = names.find((name) => name !== lockName && name !== stagedName)

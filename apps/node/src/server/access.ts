@@ -37,7 +37,7 @@ export function accessRegistry(worker: WorkerContext): AccessRegistry {
     if (path !== undefined && !existsSync(path))
       logger.log('warn', `the ACL file ${path} does not exist, so there is only the default user; ACL SAVE creates it`)
     const watch = new UsersWatch(registry, worker)
-    worker.shared(nodeWarnings).sources.push(async () => [...(await watch.warnings()), ...watch.accessWarnings])
+    worker.shared(nodeWarnings).sources.push(() => watch.warnings())
     onReload(worker, () => void watch.reload())
   }
   return registry

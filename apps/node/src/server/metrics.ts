@@ -8,10 +8,10 @@
 import { statfsSync } from 'node:fs'
 import { OrbitError } from '@orbitkv/base'
 import type { MachineResources } from '@orbitkv/metrics'
-import { type Family, type MetricsPage, startMetrics } from '@orbitkv/metrics'
+import { counter, type Family, type MetricsPage, samplesBy, startMetrics } from '@orbitkv/metrics'
 import { type Clock, diskSpace, memoryBytes, type Network } from '@orbitkv/runtime'
-import { endpointOf } from '../config/endpoint.ts'
 import type { Configuration } from '../config/load.ts'
+import { portOf } from './listener.ts'
 import type { Logger } from './log.ts'
 
 export interface NodeMetricsOptions {
@@ -32,9 +32,9 @@ export interface NodeMetricsOptions {
 /** Starts the metrics endpoint. Resolves to undefined if metrics are disabled or the default address is unavailable. */
 export async function startNodeMetrics(options: NodeMetricsOptions): Promise<MetricsPage | undefined> {
   const { config, network, clock, logger, collect, folder } = options
-  if (config.get('monitoring.enabled') !== true) return undefined
-  const endpoint = config.effective('monitoring.metrics_endpoint')
-  const { host, port } = endpointOf(String(endpoint.value))
+  const wanted = portOf(config, 'metrics')
+  if (wanted === undefined) return undefined
+  const { host, port, isOptional } = wanted
   try {
     const page = await startMetrics({
       network,
@@ -48,7 +48,7 @@ export async function startNodeMetrics(options: NodeMetricsOptions): Promise<Met
     logger.tell('debug', 'metrics', { url: `http://${page.address.host}:${page.address.port}/metrics` })
     return page
   } catch (error) {
-    if (endpoint.origin.kind !== 'default' || !(error instanceof OrbitError)) throw error
+    if (!isOptional || !(error instanceof OrbitError)) throw error
     logger.log(
       'warn',
       'metrics are disabled: the default address is unavailable (choose another with --metrics-port)',
@@ -56,6 +56,11 @@ export async function startNodeMetrics(options: NodeMetricsOptions): Promise<Met
     )
     return undefined
   }
+}
+
+export function turnedAwayFamily(countByListener: Readonly<Record<string, number>>): Family {
+  const help = 'Connections that a listener has closed at once because it was full.'
+  return counter('orbit_listener_dropped_total', help, samplesBy('listener', countByListener))
 }
 
 export function machineResources(folder: string | undefined): MachineResources {

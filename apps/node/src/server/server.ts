@@ -13,7 +13,7 @@ import type { ComponentModule, Layout, Listeners, NodeOptions } from './componen
 import { loadComponents } from './components/index.ts'
 import type { DataDirectory } from './data-directory.ts'
 import { EarlyProbes } from './long-start.ts'
-import { machineResources, startNodeMetrics, withActorMemory } from './metrics.ts'
+import { machineResources, startNodeMetrics, turnedAwayFamily, withActorMemory } from './metrics.ts'
 import { logProblems } from './monitoring/problems.ts'
 import { spawnWorker } from './workers/spawn.ts'
 import {
@@ -77,7 +77,12 @@ export async function startServer(
   }
   const folder = config.get('persistence.backend') === 'memory' ? undefined : config.get('persistence.mmap.data_dir')
   const collect = async (machine: MachineResources): Promise<Family[]> =>
-    withActorMemory(mergeFamilies(await onAll(workers, (worker) => worker.metrics(machine))))
+    withActorMemory(
+      mergeFamilies([
+        ...(await onAll(workers, (worker) => worker.metrics(machine))),
+        [turnedAwayFamily({ metrics: metrics?.turnedAway ?? 0 })],
+      ]),
+    )
   // If one worker fails to start, abort the others. In a cluster they would otherwise keep waiting for it.
   const starting = new AbortController()
   const failedStart = (error: Error): void => {

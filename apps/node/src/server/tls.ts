@@ -1,9 +1,10 @@
 /** The TLS listener of Redis and HTTP. Its certificates are reloaded when their files change, and on CONFIG SET. */
 
 import type { TlsListener } from '@orbitkv/access'
-import { type ClientCertificates, createTlsNetwork, type TlsOptions } from '@orbitkv/runtime'
-import { readPem } from '../config/pem.ts'
+import { type ClientCertificates, createTlsNetwork, type TlsOptions, tooManyHandshakes } from '@orbitkv/runtime'
+import { readPem, readPrivateKey } from '../config/pem.ts'
 import { cliErrors } from '../errors.ts'
+import { accessRegistry } from './access.ts'
 import { CertificateRenewal, type CertificateSource } from './certificates.ts'
 import type { WorkerContext } from './component.ts'
 import { withPortCheck } from './listener.ts'
@@ -30,9 +31,10 @@ export function sharedTls(worker: WorkerContext): TlsListener {
     'tls-auth-clients': config.get('redis.tls_auth_clients'),
   }
   const first = optionsOf(settings)
-  const network = createTlsNetwork(first, ({ host }, reason) =>
-    logger.tell('debug', 'a TLS handshake failed', { host, reason }),
-  )
+  const network = createTlsNetwork(first, ({ host }, reason) => {
+    if (reason === tooManyHandshakes) worker.shared(accessRegistry).clients.turnedAway.tls++
+    logger.tell('debug', 'a TLS handshake failed', { host, reason })
+  })
   const source: CertificateSource = {
     name: 'TLS certificates',
     paths: () => [settings['tls-cert-file'], settings['tls-key-file'], settings['tls-ca-cert-file']],
@@ -62,7 +64,7 @@ function optionsOf(settings: Settings): TlsOptions {
   if (clients !== 'none' && authorities === '') throw cliErrors.tls_authorities({ word })
   return {
     certificate: readPem(settings['tls-cert-file']),
-    key: readPem(settings['tls-key-file']),
+    key: readPrivateKey(settings['tls-key-file']),
     ...(authorities === '' ? {} : { authorities: readPem(authorities) }),
     clients,
   }

@@ -18,6 +18,10 @@ import { cliErrors } from '../errors.ts'
 /** One character per byte, because names and patterns need not be UTF-8. */
 const encoding = 'latin1'
 const ownerOnly = 0o600
+/** ACL SAVE puts this above an open default user that no person has listed, so that its line does not count as a choice. */
+const savedOpenComment = '# ACL SAVE found the default user without a password. Delete this line if that is intended.\n'
+const defaultLine = /^[ \t]*user[ \t]+default(?!\S)/im
+const openDefaultLine = /^[ \t]*user[ \t]+default(?=[ \t])(?=.*[ \t]on(?!\S)).*[ \t]nopass(?!\S)/im
 
 export interface UsersFileOptions {
   /** The data directory. A server that stores nothing has none, and so cannot know whether it had users. */
@@ -35,7 +39,12 @@ export function usersFile(path: string, { directory, marks }: UsersFileOptions):
   }
   const saves = new Mutex()
   let newestText = ''
-  return {
+  const withComment = (text: string): string => {
+    if (!openDefaultLine.test(text) || isSavedOpen(text)) return text
+    const before = peek(file) ?? ''
+    return openDefaultLine.test(before) && !isSavedOpen(before) ? text : savedOpenComment + text
+  }
+  const file: UsersFile = {
     path,
     read({ isStart = false } = {}) {
       const text = readIfPresent(path)
@@ -50,7 +59,7 @@ export function usersFile(path: string, { directory, marks }: UsersFileOptions):
       return ''
     },
     writeAsync(text) {
-      newestText = text
+      newestText = withComment(text)
       return saves.run(async () => {
         // A `write` may have overtaken this one, and its text must be the one that stays.
         do {
@@ -61,22 +70,37 @@ export function usersFile(path: string, { directory, marks }: UsersFileOptions):
       })
     },
     write(text) {
-      newestText = text
+      newestText = withComment(text)
       const temporary = `${path}.tmp`
       // Remove any leftover temporary file, which may have looser permissions or be a symbolic link.
       rmSync(temporary, { force: true })
-      const file = openSync(temporary, 'wx', ownerOnly)
+      const descriptor = openSync(temporary, 'wx', ownerOnly)
       try {
-        writeFileSync(file, text, { encoding })
-        fsyncSync(file)
+        writeFileSync(descriptor, newestText, { encoding })
+        fsyncSync(descriptor)
       } finally {
-        closeSync(file)
+        closeSync(descriptor)
       }
       renameSync(temporary, path)
       syncDirectory(dirname(path))
       mark()
     },
   }
+  return file
+}
+
+export function listsDefault(text: string): boolean {
+  return defaultLine.test(text)
+}
+
+/** Whether the text leaves the default user open only because ACL SAVE has written it so. */
+export function isSavedOpen(text: string): boolean {
+  return text.includes(savedOpenComment) && openDefaultLine.test(text)
+}
+
+/** The text as ACL SAVE gave it. */
+export function withoutComment(text: string): string {
+  return text.replace(savedOpenComment, '')
 }
 
 /** The file's contents, unless it is unusable or a pipe, which can be read only once. */

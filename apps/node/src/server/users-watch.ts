@@ -15,7 +15,6 @@ import { stateOf } from '../config/operator-file.ts'
 import { cliErrors } from '../errors.ts'
 import type { WorkerContext } from './component.ts'
 import type { Warning } from './monitoring/warnings.ts'
-import { listedUsers, openDefaultWarnings } from './open-access.ts'
 import { peek } from './users-file.ts'
 
 const outdated =
@@ -30,7 +29,6 @@ export class UsersWatch {
   readonly #changedNames = new Set<string>()
   #fileState = ''
   #fileText: string | undefined
-  #listed: ReadonlySet<string> | undefined
   /** The users that the file would change. Undefined until they are compared again. */
   #differing: string[] | undefined
 
@@ -47,11 +45,6 @@ export class UsersWatch {
     const text = passwordWarning(this.#worker.config, this.#registry)
     const ofPassword: Warning[] = text === undefined ? [] : [{ kind: 'users', text }]
     return [...ofPassword, ...(await this.#fileWarnings())]
-  }
-
-  /** Whether the file leaves the default user open, by the contents that `warnings` has last read. */
-  get accessWarnings(): Warning[] {
-    return this.#listed === undefined ? [] : openDefaultWarnings(this.#registry, this.#listed)
   }
 
   /** Does what ACL LOAD does, unless that would undo another node's ACL SAVE. It never rejects. */
@@ -93,10 +86,9 @@ export class UsersWatch {
     if (state !== this.#fileState) {
       this.#fileState = state
       this.#fileText = peek(file)
-      if (this.#fileText !== undefined) this.#listed = listedUsers(this.#fileText)
       this.#differing = undefined
     }
-    // The restart test reports a file that is missing or invalid.
+    // The verdict reports a file that is missing or invalid.
     if (this.#fileText === undefined) return []
     this.#differing ??= this.#changedBy(this.#fileText)
     let effect = 'a reload or restart would apply it; run ACL SAVE, or correct the file and reload'

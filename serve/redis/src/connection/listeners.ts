@@ -84,11 +84,13 @@ export class Listeners {
   }
 
   #accept(connection: Connection): void {
-    const { clientCount, limits, stats, accept } = this.#options
+    const { access, clientCount, limits, stats, accept } = this.#options
     stats.connectionsReceived++
     const isRemote = !this.#isLoopbackOnly && !isLoopback(connection.remote.host)
-    if (clientCount.value >= limits.clientsMax) this.#reject(connection, tooManyClients)
-    else if (isRemote && this.#isProtected) this.#reject(connection, protectedModeReply)
+    if (clientCount.value >= limits.clientsMax) {
+      access.registry.clients.turnedAway.redis++
+      this.#reject(connection, tooManyClients)
+    } else if (isRemote && this.#isProtected) this.#reject(connection, protectedModeReply)
     else accept(connection)
   }
 

@@ -4,25 +4,32 @@ import { formatBytes, formatDuration, valueWithoutSecrets } from '@orbitkv/base'
 import { type Configuration, type EffectiveValue, faultLine } from '../../config/load.ts'
 import { configToml } from '../../config/to-toml.ts'
 import { recordedValues } from '../../directory/recorded.ts'
+import { cliErrors } from '../../errors.ts'
+import type { Verdict } from '../../server/verdict/verdict.ts'
 import { escapeText, table } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 
 const hidden = '***'
 
-export async function config(given: Context): Promise<number> {
-  const checksFiles = given.args.operand(0) !== 'show' && !given.args.on('skip-files')
-  const context = checksFiles
-    ? { ...given, config: await (await import('./config-files.ts')).checkFiles(given.config, given.clock, given.env) }
-    : given
-  const { args, config, output, json } = context
-  const failed = config.faults.length > 0
-  if (json) await output.json(configJson(config))
-  else if (args.operand(0) === 'show') await output.text(configToml(config, recordComments(config)))
-  else await output.lines(checkLines(context))
+/** A configuration, and its verdict unless the files were skipped. */
+type Checked = Configuration & { readonly verdict?: Verdict }
+
+export async function config(context: Context): Promise<number> {
+  const { args, clock, env, output, json } = context
+  const isShow = args.operand(0) === 'show'
+  const isStrict = args.on('strict')
+  if (isShow && isStrict) throw cliErrors.flag_not_here({ flag: '--strict', what: '`orbit config show`' })
+  const config: Checked =
+    isShow || args.on('skip-files')
+      ? context.config
+      : await (await import('./config-files.ts')).checkFiles(context.config, clock, env, { triesPorts: isStrict })
+  const failed = config.faults.length > 0 || (isStrict && config.notes.length > 0)
+  if (json) await output.json(configJson(config, isStrict, failed))
+  else if (isShow) await output.text(configToml(config, recordComments(config)))
+  else await output.lines(checkLines(context, config, isStrict))
   // `show` still prints the valid settings, and reports the errors on standard error.
-  if (failed && !json && args.operand(0) === 'show')
-    for (const fault of config.faults) context.notes.line(`orbit: ${faultLine(fault)}`)
+  if (failed && !json && isShow) for (const fault of config.faults) context.notes.line(`orbit: ${faultLine(fault)}`)
   return failed ? exitCodes.config.code : exitCodes.ok.code
 }
 
@@ -35,31 +42,48 @@ function recordComments(config: Configuration): ReadonlyMap<string, string> {
   )
 }
 
-function checkLines({ config, output }: Context): string[] {
-  const { styles } = output
-  const { faults, notes } = config
-  const lines: string[] = []
-  for (const fault of faults) lines.push(`${styles.bad('error')}  ${faultLine(fault)}`)
-  for (const { key, origin, note, remedy } of notes)
-    lines.push(`${styles.accent('note')}   ${origin.label}: ${key}: ${note}${remedy ? `; ${remedy}` : ''}`)
-  if (faults.length + notes.length > 0) lines.push('')
+/** The findings come last, because the table of values fills several screens. */
+function checkLines({ output: { styles } }: Context, config: Checked, isStrict: boolean): string[] {
+  const { faults, notes, verdict } = config
   const acted = [...config.values.values()].filter(
     ({ key, origin }) => key.later === undefined || origin.kind !== 'default',
   )
-  lines.push(
-    ...table([
-      ['key', 'value', 'from'],
-      ...acted.map((value) => [value.key.path, shownValue(value), value.origin.label]),
-    ]),
-    '',
+  const findings = [
+    ...notes.map(
+      ({ key, origin, note, remedy }) =>
+        `${styles.accent('note')}   ${origin.label}: ${key}: ${note}${remedy ? `; ${remedy}` : ''}`,
+    ),
+    ...faults.map((fault) => `${styles.bad('error')}  ${faultLine(fault)}`),
+  ]
+  const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
+  let result = styles.good('ok')
+  if (faults.length > 0) result = styles.bad(counted(faults.length, 'error'))
+  else if (verdict?.refusals.length) result = styles.bad('will not start')
+  else if (isStrict && notes.length > 0) result = styles.bad(counted(notes.length, 'note'))
+  const sections = [
+    table([['key', 'value', 'from'], ...acted.map((value) => [value.key.path, shownValue(value), value.origin.label])]),
+    verdict === undefined || faults.length > 0 ? [] : entranceLines(verdict),
+    verdict === undefined || faults.length > 0 ? [] : changeLines(verdict),
+    findings,
+  ]
+  const lines = sections.flatMap((section) => (section.length === 0 ? [] : [...section, '']))
+  return [...lines, `${result}: ${config.file ?? 'no configuration file'}`]
+}
+
+function entranceLines({ entrances }: Verdict): string[] {
+  const rows = entrances.map(({ name, host, port, isTls, needsCertificate, withoutLogin }) => [
+    name,
+    escapeText(`${host.includes(':') ? `[${host}]` : host}:${port}`),
+    isTls ? `TLS${needsCertificate ? ' with a client certificate' : ''}` : 'clear text',
+    withoutLogin,
+  ])
+  return table([['listener', 'address', 'transport', 'admitted without a password'], ...rows])
+}
+
+function changeLines({ changes }: Verdict): string[] {
+  return Object.entries(changes ?? {}).flatMap(([what, names]) =>
+    names.length === 0 ? [] : [`A restart changes these ${what}: ${escapeText(names.join(' '))}`],
   )
-  const file = config.file === undefined ? 'no configuration file' : config.file
-  lines.push(
-    faults.length === 0
-      ? `${styles.good('ok')}: ${file}`
-      : `${styles.bad(`${faults.length} ${faults.length === 1 ? 'error' : 'errors'}`)}: ${file}`,
-  )
-  return lines
 }
 
 function shownValue({ key, value }: EffectiveValue): string {
@@ -69,10 +93,10 @@ function shownValue({ key, value }: EffectiveValue): string {
   return value === '' ? '""' : escapeText(valueWithoutSecrets(String(value)))
 }
 
-function configJson(config: Configuration): unknown {
+function configJson(config: Checked, isStrict: boolean, failed: boolean): unknown {
   const recorded = recordedValues(config)
   return {
-    ok: config.faults.length === 0,
+    ok: !failed,
     file: config.file ?? null,
     faults: config.faults.map(({ key, value, origin, fault }) => ({
       key,
@@ -80,7 +104,9 @@ function configJson(config: Configuration): unknown {
       origin: origin.label,
       fault,
     })),
-    notes: config.notes.map(({ key, origin, note }) => ({ key, origin: origin.label, note })),
+    notes: config.notes
+      .filter((note) => isStrict || !note.isStrict)
+      .map(({ key, origin, note }) => ({ key, origin: origin.label, note })),
     values: [...config.values.values()].map(({ key, value, origin }) => ({
       key: key.path,
       value: key.isSecret && value !== '' ? hidden : typeof value === 'string' ? valueWithoutSecrets(value) : value,
@@ -89,5 +115,21 @@ function configJson(config: Configuration): unknown {
       acts: key.later === undefined,
       recorded: recorded.get(key.path),
     })),
+    verdict: isStrict && config.verdict ? verdictJson(config, config.verdict) : undefined,
+  }
+}
+
+function verdictJson({ faults }: Configuration, { refusals, entrances, changes }: Verdict): unknown {
+  return {
+    starts: faults.length + refusals.length === 0,
+    ports: entrances.map(({ listener, host, port, isTls, needsCertificate, withoutLogin }) => ({
+      listener,
+      host,
+      port,
+      tls: isTls,
+      needsCertificate,
+      withoutLogin,
+    })),
+    changes: changes ?? null,
   }
 }

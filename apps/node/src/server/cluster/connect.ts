@@ -8,6 +8,7 @@ import {
   type Clock,
   createTlsNetwork,
   type Network,
+  networkErrors,
   realNetwork,
   realRandomUint32,
   type TlsNetwork,
@@ -16,6 +17,7 @@ import {
 import type { ConfigPath } from '../../config/keys.ts'
 import type { Configuration } from '../../config/load.ts'
 import { readOperatorFile, whyUnreadable } from '../../config/operator-file.ts'
+import { passphraseFault } from '../../config/pem.ts'
 
 export type TlsPrefix = 'cluster.tls' | 'cluster.coordinator'
 
@@ -59,6 +61,8 @@ export function readTls(config: Configuration, prefix: TlsPrefix): TlsOptions | 
     readPem(config, `${prefix}_${name}_file`)?.toString(),
   )
   if (certificate === undefined && authorities === undefined) return undefined
+  const reason = passphraseFault(config.get(`${prefix}_key_file`), key)
+  if (reason !== undefined) throw networkErrors.tls_unusable({ reason })
   return { certificate: certificate ?? '', key, authorities: authorities ?? '', clients: 'required' }
 }
 

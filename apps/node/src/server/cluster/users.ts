@@ -9,7 +9,7 @@ import { nodeWarnings, type Warning } from '../monitoring/warnings.ts'
 import { clusterHandle } from './handle.ts'
 import { digestOf, SavedUsers } from './saved-users.ts'
 
-const usersDocument = 'users'
+export const usersDocument = 'users'
 /** Grants must leave this much of etcd's limit on a request, since a revocation such as `-get` lengthens the text too. */
 const revocationBytes = 128 * KiB
 /** Shorter texts are far below that limit. */

@@ -5,6 +5,7 @@ import { counter, type Family, gauge, nodeGauge, samplesBy } from '@orbitkv/metr
 import { accessRegistry } from '../access.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { type Gathered, onEveryWorker, ownNodeId } from '../console/every-node.ts'
+import { turnedAwayFamily } from '../metrics.ts'
 import type { PeerPorts } from '../workers/ports.ts'
 
 export { sharePortMesh as share } from '../workers/ports.ts'
@@ -123,5 +124,6 @@ function familiesOf(table: ClientTable): Family[] {
       'Connections closed for the budget of buffers, and logins refused by the limit for a user.',
       samplesBy('reason', table.dropped),
     ),
+    turnedAwayFamily(table.turnedAway),
   ]
 }

@@ -30,9 +30,10 @@ import { fewReplicaWarnings, keptReplicaWarnings } from '../cluster/replica-warn
 import { findSeed } from '../cluster/seed.ts'
 import type { Component, WorkerContext, WorkerShare } from '../component.ts'
 import { httpExtensions } from '../http-extensions.ts'
-import { restartTest } from '../monitoring/restart-test.ts'
+import { peerPortOf } from '../listener.ts'
 import { nodeWarnings } from '../monitoring/warnings.ts'
 import { regionMetrics } from '../region/metrics.ts'
+import { restartTest } from '../verdict/watch.ts'
 import { shareOfMachine } from './shards.ts'
 
 export function share(workerCount: number): WorkerShare<SharedArrayBuffer>[] {
@@ -94,7 +95,6 @@ function extendHttp(worker: WorkerContext, node: ClusterNode): void {
 
 async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<NodeOptions> {
   const { config, clock, host, logger, index, workerCount } = worker
-  const port = config.get('cluster.port')
   const root = config.get('persistence.mmap.data_dir')
   const seed = await findSeed(worker, root)
   const size = config.get('cluster.size')
@@ -115,7 +115,7 @@ async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<N
     nodeId: config.get('node.id') || hostname(),
     zone: config.get('node.zone'),
     worker: { index, state },
-    listen: { host: config.get('cluster.host'), port: port === 0 ? 0 : port + index },
+    listen: { host: config.get('cluster.host'), port: peerPortOf(config, index) },
     advertisedHost: config.get('cluster.advertise') || config.get('cluster.host'),
     peers: configuredPeers(config),
     initial: { size, shards, replicas },

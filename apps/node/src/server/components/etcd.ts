@@ -8,17 +8,17 @@ import { etcdShard } from '@orbitkv/routing'
 import { type Clock, supportsSharedPorts, type TlsOptions } from '@orbitkv/runtime'
 import { etcdDirectory } from '../../config/etcd-keys.ts'
 import type { Configuration } from '../../config/load.ts'
-import { readPem } from '../../config/pem.ts'
+import { readTlsFiles } from '../../config/pem.ts'
 import { storeOptions } from '../../config/store-options.ts'
 import { accessRegistry } from '../access.ts'
 import { CertificateRenewal, type CertificateSource } from '../certificates.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, ServiceShard, WorkerContext } from '../component.ts'
 import { etcdCluster } from '../etcd-cluster.ts'
-import { checkPortIsFree, listenerAt } from '../listener.ts'
+import { checkPortIsFree, listenerAt, portOf } from '../listener.ts'
 import { machineResources } from '../metrics.ts'
 import { nodeWarnings, type Warning } from '../monitoring/warnings.ts'
-import { unlimitedCertificateText } from '../open-access.ts'
+import { unlimitedCertificateText } from '../verdict/access.ts'
 import { channelOver, type PeerPorts } from '../workers/ports.ts'
 import { limitYoungGeneration } from '../young-generation.ts'
 
@@ -65,10 +65,10 @@ export function start(worker: WorkerContext, ports: PeerPorts = []): Component {
   worker.onStop(() => server?.close())
   return {
     async listen(first) {
-      const host = config.get('etcd.host')
-      const port = first?.etcd?.port ?? config.get('etcd.port')
+      const { host, port: wantedPort, isTls } = portOf(config, 'etcd')!
+      const port = first?.etcd?.port ?? wantedPort
       if (isShared && first === undefined) await checkPortIsFree(worker.network, { host, port })
-      const tls = config.get('etcd.tls_cert_file') === '' ? undefined : readTls(config)
+      const tls = isTls ? readTls(config) : undefined
       const scheme = tls ? 'https' : 'http'
       const node = clusterOf(worker)
       /** Returns the client URLs to advertise. `reachableHost` is used if the server listens on a wildcard address. */
@@ -153,9 +153,7 @@ function quotaBytes(config: Configuration, usedBytes: number): number {
 }
 
 function readTls(config: Configuration): TlsOptions {
-  const [certificate = '', key = '', authorities = ''] = tlsKeys.map(
-    (name) => config.get(name) && readPem(config.get(name)),
-  )
+  const [certificate, key, authorities] = readTlsFiles(tlsKeys.map((name) => config.get(name)))
   return { certificate, key, authorities, clients: config.get('etcd.tls_ca_cert_file') === '' ? 'none' : 'required' }
 }
 

@@ -20,7 +20,7 @@ import { requestRoutes } from '../console/request-routes.ts'
 import { statusRoutes } from '../console/status-routes.ts'
 import { httpExtensions } from '../http-extensions.ts'
 import { HttpMetrics } from '../http-metrics.ts'
-import { listenerAt, withPortCheck } from '../listener.ts'
+import { listenerAt, portOf, withPortCheck } from '../listener.ts'
 import { operationMetrics } from '../operation-metrics.ts'
 import { readiness } from '../readiness.ts'
 import { sharedTls } from '../tls.ts'
@@ -28,7 +28,7 @@ import { sharedTls } from '../tls.ts'
 export function start(worker: WorkerContext): Component {
   const { config, clock, logger } = worker
   const extensions = worker.shared(httpExtensions)
-  const isTls = config.get('http.tls') || config.get('redis.tls_only')
+  const { host, port: wantedPort, isTls } = portOf(config, 'http')!
   const scheme = isTls ? 'https' : 'http'
   const network = isTls ? worker.shared(sharedTls).network : withPortCheck(worker.network, worker)
   const metrics = new HttpMetrics()
@@ -62,8 +62,7 @@ export function start(worker: WorkerContext): Component {
     async listen(first) {
       const isShared = worker.workerCount > 1 && supportsSharedPorts
       if (first !== undefined && !isShared) return {}
-      const host = config.get('http.host') || config.get('redis.host')
-      const port = first?.http?.port ?? config.get('http.port')
+      const port = first?.http?.port ?? wantedPort
       api.add(...extensions.routes)
       return { http: listenerAt(scheme, await api.listen({ network, address: { host, port }, isShared })) }
     },

@@ -32,6 +32,7 @@ export function loadComponents(config: Configuration, env: Env): Promise<Compone
     config.get('orders.file') !== '' && import('./orders.ts'),
     config.get('http.port') >= 0 && import('./http.ts'),
     config.get('etcd.port') >= 0 && import('./etcd.ts'),
+    import('../verdict/watch.ts'),
     import('./settings-record.ts'),
   ]
   return Promise.all(modules.filter((module) => module !== false))

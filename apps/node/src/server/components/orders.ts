@@ -9,13 +9,13 @@ import { parquetArchive } from 'orbitkv/orders'
 import { s3Settings } from '../../config/keys.ts'
 import type { Configuration } from '../../config/load.ts'
 import { type OrdersFile, readOrdersFile } from '../../config/orders-file.ts'
-import { readPem } from '../../config/pem.ts'
+import { readTlsFiles } from '../../config/pem.ts'
 import { unwritableSetting } from '../../config/written-paths.ts'
 import { accessRegistry } from '../access.ts'
 import { CertificateRenewal, type CertificateSource } from '../certificates.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { httpExtensions } from '../http-extensions.ts'
-import { listenerAt } from '../listener.ts'
+import { listenerAt, portOf } from '../listener.ts'
 import { ordersMetrics } from '../orders/metrics.ts'
 import { readiness } from '../readiness.ts'
 
@@ -50,9 +50,9 @@ export async function start(worker: WorkerContext): Promise<Component> {
   worker.onStop(() => server?.close())
   return {
     async listen() {
-      const port = config.get('orders.port')
-      if (worker.index > 0 || port < 0) return {}
-      const host = config.get('orders.host') || config.get('redis.host')
+      const wanted = portOf(config, 'orders')
+      if (worker.index > 0 || wanted === undefined) return {}
+      const { host, port, isTls } = wanted
       const access = worker.shared(accessRegistry)
       const isProtected = config.get('redis.protected_mode')
       const { isEnabled, isOpen } = access.users.default
@@ -60,7 +60,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
         const problem = `gRPC cannot listen on ${host} without a password; set redis.requirepass or redis.acl_file`
         throw ordersErrors.bad_config({ problem })
       }
-      const tls = config.get('orders.tls') || config.get('redis.tls_only') ? readTls(config) : undefined
+      const tls = isTls ? readTls(config) : undefined
       const onError = (error: unknown): void => logger.log('error', 'an order request failed', error)
       const isServing = (): boolean => worker.shared(readiness).notReady() === undefined
       server = await listenOrders({ ...api, host, port, tls, access, clock, isProtected, isServing, onError })
@@ -79,9 +79,7 @@ async function openArchive({ clickHouse, parquet }: OrdersFile, config: Configur
 }
 
 function readTls(config: Configuration): TlsOptions {
-  const [certificate = '', key = '', authorities = ''] = tlsKeys.map(
-    (name) => config.get(name) && readPem(config.get(name)),
-  )
+  const [certificate, key, authorities] = readTlsFiles(tlsKeys.map((name) => config.get(name)))
   if (certificate === '' || key === '') {
     throw ordersErrors.bad_config({ problem: 'orders.tls needs redis.tls_cert_file and redis.tls_key_file' })
   }

@@ -22,7 +22,7 @@ import { clusterOf } from '../cluster/handle.ts'
 import { shareInCluster } from '../cluster/users.ts'
 import type { Component, Listeners, WorkerContext, WorkerShare } from '../component.ts'
 import { jobs } from '../jobs.ts'
-import { listenerAt, ownRedisPort, withPortCheck } from '../listener.ts'
+import { hasOwnRedisPorts, listenerAt, ownRedisPort, withPortCheck } from '../listener.ts'
 import { shareAmongWorkers } from '../shared-users.ts'
 import { requestStop } from '../stop-request.ts'
 import { sharedTls } from '../tls.ts'
@@ -58,8 +58,7 @@ export async function start(worker: WorkerContext, data: RedisShare): Promise<Co
   else if (worker.workerCount > 1) registry.shared = shareAmongWorkers(registry, data.userPorts)
   let topology = topologyOf(worker, [])
   const isSharded = layout.kind === 'sharded'
-  const isScoped = config.get('redis.compatible') || config.get('redis.scope_by_port')
-  const hasOwnPort = isSharded || worker.workerCount > 1 || (node !== undefined && isScoped)
+  const hasOwnPort = hasOwnRedisPorts(config, isSharded)
   const server = isSharded
     ? await startSharded(worker, data, () => topology)
     : await hostRedis(worker.host, {

@@ -6,13 +6,10 @@ import { everyAsync } from '@orbitkv/runtime'
 import { restorableUpTo } from '@orbitkv/shard'
 import { isInImage } from '../../config/image.ts'
 import { clusterPath } from '../../directory/cluster.ts'
-import { configuredOptions, serverRecord } from '../../directory/recorded.ts'
-import { accessRegistry } from '../access.ts'
+import { configuredOptions } from '../../directory/recorded.ts'
 import type { Component, WorkerContext } from '../component.ts'
-import { DeletedUsers } from '../deleted-users.ts'
 import { localUrl } from '../listener.ts'
-import { nodeWarnings } from '../monitoring/warnings.ts'
-import { backupTargetOf } from '../start-check.ts'
+import { backupTargetOf } from '../verdict/directory.ts'
 
 export function start(worker: WorkerContext): Component {
   const { config, env, disk, clock, host, logger, layout, index, onStop } = worker
@@ -23,13 +20,6 @@ export function start(worker: WorkerContext): Component {
     const directory = layout.kind === 'cluster' ? clusterPath(root) : root
     const error = await updates.run(() => updateSettingsRecord(disk, directory, fields))
     if (error !== undefined) logger.log('warn', 'cannot record the settings, so commands will not know them', error)
-  }
-  const registry = worker.shared(accessRegistry)
-  if (registry.file !== undefined && layout.kind !== 'cluster') {
-    const recorded = serverRecord(config)?.deletedUsers ?? []
-    const deleted = new DeletedUsers(registry, registry.file, recorded, (deletedUsers) => record({ deletedUsers }))
-    worker.shared(nodeWarnings).sources.push(() => deleted.warnings())
-    onStop(() => deleted.save().then(() => updates.run(async () => {})))
   }
   let recordedBackups: Promise<void> | undefined
   const recordBackups = async (): Promise<void> => {
@@ -42,7 +32,8 @@ export function start(worker: WorkerContext): Component {
       const [redisUrl, httpUrl] = [redis, http].map((one) =>
         one?.url && isInImage(env) ? localUrl(config, one.url.split(':')[0], one) : undefined,
       )
-      await record({ options: configuredOptions(config), redisUrl, httpUrl })
+      // verdict/in-force.ts has taken over the deleted users that release 0.9.0 recorded here.
+      await record({ options: configuredOptions(config), redisUrl, httpUrl, deletedUsers: undefined })
       if (config.get('backup.target') === '') return
       const timer = everyAsync(clock, 1 * second, async () => {
         await recordBackups()

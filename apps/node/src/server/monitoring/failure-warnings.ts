@@ -18,6 +18,12 @@ export const watchedCounters: readonly Watched[] = [
     text: 'the server keeps rejecting connections; close some or raise redis.clients_max, or set a password for remote clients',
   },
   {
+    counter: 'orbit_listener_dropped_total',
+    counts: ({ listener }) => listener !== 'redis',
+    kind: 'clients-refused',
+    text: 'a full listener keeps dropping connections, and orbit_listener_dropped_total names it; close some, or for HTTP raise http.connections_max',
+  },
+  {
     counter: 'orbit_clients_dropped_total',
     kind: 'clients-refused',
     text: "clients keep exceeding the budget for buffers or a user's limit on connections; `orbit clients` lists them",

@@ -2,7 +2,7 @@
 
 import type { Repository } from '../../directory/backup/repository.ts'
 import type { WorkerContext } from '../component.ts'
-import { otherBackupsWarning } from '../start-check.ts'
+import { otherBackupsWarning } from '../verdict/directory.ts'
 import { nodeWarnings, type Warning } from './warnings.ts'
 
 /**

@@ -10,9 +10,9 @@ import { type Clock, every, lostWhileOpen, type Timer, unreadableBlocks } from '
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext, WorkerShare } from '../component.ts'
 import type { Logger } from '../log.ts'
+import { restartTest } from '../verdict/watch.ts'
 import { CrashRecord, crashLoopText } from './crash-record.ts'
 import { diskMetrics } from './disk-metrics.ts'
-import { restartTest } from './restart-test.ts'
 
 const checkMs = 1 * second
 

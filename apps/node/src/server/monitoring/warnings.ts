@@ -22,6 +22,7 @@ export const warningKinds = [
   'few-replicas',
   'open-default',
   'user-returned',
+  'clear-text',
   'unlimited-certificate',
   'ca-bundle',
   'certificate-expiring',
@@ -44,6 +45,8 @@ export interface Warning {
   readonly text: string
   /** Further fields for the log. The status leaves them out, because any user who may run INFO can read it. */
   readonly fields?: Readonly<Record<string, string>>
+  /** Whether an ordinary procedure passes through it. The log then has it at the level `info`. */
+  readonly isExpected?: boolean
 }
 
 type Source = () => Promise<readonly Warning[]>
@@ -80,7 +83,8 @@ export function start(worker: WorkerContext, ports: PeerPorts): Component {
   const publish = (id: string, now: readonly Warning[]): void => {
     if (JSON.stringify(now) === JSON.stringify(found.get(id) ?? [])) return
     const known = warnings.texts
-    for (const { kind, text, fields } of now) if (!known.includes(text)) logger.tell('warn', text, { kind, ...fields })
+    for (const { kind, text, fields, isExpected } of now)
+      if (!known.includes(text)) logger.tell(isExpected ? 'info' : 'warn', text, { kind, ...fields })
     found.set(id, now)
     // A worker that has stopped needs no news.
     for (const other of others) other.call([id, now]).catch(() => {})

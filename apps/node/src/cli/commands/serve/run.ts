@@ -1,6 +1,6 @@
 /** `orbit serve`: starts the server, prints its addresses, and shuts it down gracefully. */
 
-import { formatDuration } from '@orbitkv/base'
+import { formatDuration, OrbitError } from '@orbitkv/base'
 import { DiskMonitor, keepAllocatorTrimmed, realDisk, realNetwork, type Timer } from '@orbitkv/runtime'
 import { generatedWarnings } from '../../../config/generated.ts'
 import { recordDataDirectory } from '../../../config/image.ts'
@@ -13,11 +13,14 @@ import { makeLogger } from '../../../server/log.ts'
 import { prioritizeEventLoops } from '../../../server/loop-priority.ts'
 import { requestReload } from '../../../server/reload.ts'
 import { startServer } from '../../../server/server.ts'
-import { assertMayStart, compareWithStored } from '../../../server/start-check.ts'
+import { type Examine, verdictOf } from '../../../server/verdict/verdict.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { announce } from './announce.ts'
 import { killIfDiskHangs } from './hung-stop.ts'
+
+/** The start reads the files and opens the ports itself. Once it serves, verdict/watch.ts asks for the rest of the verdict. */
+const beforeStart: Examine = async ({ name }, find) => (name === 'directory' ? find() : undefined)
 
 export async function serve(given: Context): Promise<number> {
   const context = { ...given, config: withStoredBackend(given.config, realDisk()) }
@@ -32,11 +35,20 @@ export async function serve(given: Context): Promise<number> {
   for (const warning of unusedKeyWarnings(config.values, env)) logger.log('warn', warning)
   if (config.get('server.reload_on_sighup')) interrupts.onHangup(requestReload)
   interrupts.markConfigured()
-  assertMayStart(config)
-  const { warnings, startsEmpty } = await compareWithStored(config, env, clock)
+  const { refusals, ofStorage, startsEmpty } = await verdictOf(config, {
+    env,
+    clock,
+    asker: 'start',
+    examine: beforeStart,
+  })
+  for (const { key, error, cause } of refusals) {
+    if (key === 'persistence.mmap.create_if_missing') throw error
+    // The start meets the other refusals itself, with their own errors. That of a port does not name the other listener.
+    if (cause === 'settings' && !(error instanceof OrbitError)) logger.log('error', error.message)
+  }
   const startWarnings = [
     ...generatedWarnings(config.values).map((text) => ({ kind: 'settings' as const, text })),
-    ...warnings,
+    ...ofStorage,
   ]
   for (const { kind, text } of startWarnings) logger.tell('warn', text, { kind })
   await prioritizeEventLoops()

@@ -1,18 +1,15 @@
-/**
- * The files that a configuration names, each with the reader that a start and a reload use. `orbit config check` and the test
- * for `cannot-restart` both go through this list. Manual: docs/operating/surroundings.md
- */
+/** The files that a configuration names, each with the reader that a start and a reload use. */
 
 import { accessSync, closeSync, constants, existsSync, openSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { hasCode } from '@orbitkv/base'
 import { createAccessRegistry } from '@orbitkv/redis'
 import { createTlsNetwork } from '@orbitkv/runtime'
-import type { ConfigPath } from '../config/keys.ts'
-import type { Configuration } from '../config/load.ts'
-import { readOperatorFile } from '../config/operator-file.ts'
-import { parseBundle, readPem } from '../config/pem.ts'
-import { accessOf } from './access.ts'
+import type { ConfigPath } from '../../config/keys.ts'
+import type { Configuration } from '../../config/load.ts'
+import { readOperatorFile } from '../../config/operator-file.ts'
+import { parseBundle, readPem, readPrivateKey } from '../../config/pem.ts'
+import { accessOf } from '../access.ts'
 
 /** Throws if the file is unusable. */
 type Check = (path: string, config: Configuration) => unknown
@@ -32,7 +29,7 @@ export const tlsPrefixes = ['redis.tls', 'etcd.tls', 'cluster.tls', 'cluster.coo
 export const fileChecks: readonly FileCheck[] = [
   ...tlsPrefixes.flatMap((prefix): FileCheck[] => [
     { key: `${prefix}_ca_cert_file`, check: readPem, thorough: checkBundle },
-    { key: `${prefix}_key_file`, check: readPem },
+    { key: `${prefix}_key_file`, check: readPrivateKey, isWarning: (error) => !hasCode(error, 'cli.tls_file') },
     {
       key: `${prefix}_cert_file`,
       check: (path, config) => checkCertificate(path, config.get(`${prefix}_key_file`)),
@@ -46,7 +43,7 @@ export const fileChecks: readonly FileCheck[] = [
   {
     key: 'actors.module',
     check: (path) => accessSync(path, constants.R_OK),
-    thorough: async (path) => (await import('./actors/module.ts')).checkActorModule(path),
+    thorough: async (path) => (await import('../actors/module.ts')).checkActorModule(path),
   },
 ]
 
@@ -64,7 +61,7 @@ function checkCertificate(path: string, keyFile: string): void {
   const certificate = readPem(path)
   let key: string
   try {
-    key = readPem(keyFile)
+    key = readPrivateKey(keyFile)
   } catch {
     // The key has a check of its own.
     return
@@ -84,6 +81,6 @@ async function checkBackupKey(path: string): Promise<void> {
 }
 
 async function checkOrders(path: string): Promise<void> {
-  const problems = (await import('../config/orders-file.ts')).checkOrdersFile(path)
+  const problems = (await import('../../config/orders-file.ts')).checkOrdersFile(path)
   if (problems.length > 0) throw new Error(problems.join('; '))
 }

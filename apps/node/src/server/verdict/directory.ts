@@ -1,24 +1,31 @@
-/**
- * Compares a configuration with what is stored. The start, `orbit config check` and the test for `cannot-restart` share it.
- * It only reports, and writes nothing. Manual: docs/operating/surroundings.md
- */
+/** Compares a configuration with what its data directory and its backup target hold. It writes nothing. */
 
 import { resolve } from 'node:path'
-import { GiB, OrbitError, second, valueWithoutSecrets } from '@orbitkv/base'
+import { GiB, hasCode, OrbitError, second, valueWithoutSecrets } from '@orbitkv/base'
 import { nodeErrors } from '@orbitkv/cluster/directory'
 import { engineErrors, type RecordedOption, type SettingsRecord, unlessCorrupt } from '@orbitkv/engine'
-import { backendOf } from '@orbitkv/log'
+import { backendOf, prepareFolder } from '@orbitkv/log'
 import { hasStore } from '@orbitkv/log/layout'
-import { type Clock, type Disk, realDisk } from '@orbitkv/runtime'
-import { type ConfigPath, storeSettings } from '../config/keys.ts'
-import type { Configuration, EffectiveValue, Env } from '../config/load.ts'
-import type { RepositoryOptions } from '../directory/backup/repository.ts'
-import { isClusterNode } from '../directory/cluster.ts'
-import { recordedKeys, serverRecord, validOptions } from '../directory/recorded.ts'
-import { hasShards, readShardsFile, type ShardFolder, shardPath, shardsRefusal } from '../directory/sharded.ts'
-import { cliErrors } from '../errors.ts'
-import type { Warning } from './monitoring/warnings.ts'
-import { type Refusal, settingsRefusal } from './start-refusals.ts'
+import { SlotMap } from '@orbitkv/routing'
+import { type Disk, realDisk } from '@orbitkv/runtime'
+import { type ConfigPath, storeSettings } from '../../config/keys.ts'
+import type { Configuration, EffectiveValue } from '../../config/load.ts'
+import type { RepositoryOptions } from '../../directory/backup/repository.ts'
+import { isClusterNode } from '../../directory/cluster.ts'
+import { keyAgainstCreation } from '../../directory/creation.ts'
+import { recordedKeys, serverRecord, validOptions } from '../../directory/recorded.ts'
+import {
+  assertNoShardLost,
+  hasShards,
+  readShardsFile,
+  refuseOthers,
+  type ShardFolder,
+  shardPath,
+  shardsRefusal,
+} from '../../directory/sharded.ts'
+import { cliErrors } from '../../errors.ts'
+import type { Warning } from '../monitoring/warnings.ts'
+import type { Finding, Refusal, Situation } from './verdict.ts'
 
 const dataKey = 'persistence.mmap.data_dir'
 const mappedKey = 'persistence.mmap.max_mapped_size_gb'
@@ -29,7 +36,6 @@ const backendOfOption: Readonly<Record<string, string>> = {
   lsmCompression: 'lsm_tree',
   rocksdbCompression: 'rocksdb',
 }
-const createKey = 'persistence.mmap.create_if_missing'
 const listingMsMax = 10 * second
 /** The names at the top of a target that holds backups. */
 const backupName = /^(stores|sets|shard-\d+|[\da-f]{32})\//
@@ -52,36 +58,25 @@ interface Facts extends Stored {
 }
 
 export interface Comparison {
-  /** Why a start fails on this data directory. */
-  readonly refusal: Refusal | undefined
-  /** Why a start fails for another setting. A running server reports this with a warning, and stays healthy. */
-  readonly settingsRefusal: Refusal | undefined
-  readonly warnings: readonly (Warning & { readonly key: ConfigPath })[]
+  readonly refusals: readonly Refusal[]
+  readonly warnings: readonly Finding[]
+  /** Whether a server outside a cluster would have several shards. */
+  readonly isSharded: boolean
   /** Whether a single server would create its store. A node that joins a cluster rightly has none. */
   readonly startsEmpty: boolean
-}
-
-/** Leaves the backup target out, and so makes only a few calls on the data directory. */
-export function compareWithDirectory(config: Configuration): Comparison {
-  return compare(config, factsOf(config))
 }
 
 /**
  * Lists the backup target only if the data directory has used it, or for a mere check if it is a directory. A check may run on
  * any machine, and a first start must not wait for its target: monitoring/other-backups.ts lists that once the server runs.
  */
-export async function compareWithStored(
-  config: Configuration,
-  env: Env,
-  clock: Clock,
-  { isCheck = false } = {},
-): Promise<Comparison> {
+export async function compareWithStored(config: Configuration, { env, clock, asker }: Situation): Promise<Comparison> {
   const facts = factsOf(config)
-  if (facts === undefined || config.get('backup.target') === '') return compare(config, facts)
+  if (facts === undefined || config.get('backup.target') === '' || asker === 'server') return compare(config, facts)
   const holds = (isWanted: (key: string) => boolean): Promise<boolean | undefined> =>
     targetHolds({ config, env, clock }, isWanted)
   const hadBackups = facts.record?.backupTarget === backupTargetOf(config)
-  const mayList = isCheck && !config.get('backup.target').includes('://')
+  const mayList = asker === 'check' && !config.get('backup.target').includes('://')
   return compare(config, {
     ...facts,
     isBackupTargetEmpty: hadBackups && (await holds((key) => key !== 'lost+found/')) === false,
@@ -89,20 +84,32 @@ export async function compareWithStored(
   })
 }
 
-/** Throws if the server must not create a store, and has none. */
-export function assertMayStart(config: Configuration): void {
-  if (config.get(createKey)) return
-  const facts = factsOf(config)
-  if (facts !== undefined && !holdsStore(facts))
-    throw cliErrors.store_required({ path: config.get(dataKey), setting: createKey })
+/** Why a server outside a cluster cannot open what its directory holds, by the tests that the start itself makes. */
+export async function contentsRefusals(config: Configuration): Promise<Refusal[]> {
+  if (config.get('persistence.backend') === 'memory' || config.get('cluster.coordinator') !== '') return []
+  const [disk, path] = [realDisk(), config.get(dataKey)]
+  try {
+    if (hasShards(disk, path))
+      await assertNoShardLost(disk, path, SlotMap.even(readShardsFile(disk, path).shards).shards)
+    else if (hasStore(disk, path)) backendOf(disk, path)
+    else if (isDivided(config)) refuseOthers(disk, path)
+    else await prepareFolder(disk, path, false)
+    return []
+  } catch (error) {
+    if (!(error instanceof OrbitError)) throw error
+    return hasCode(error, 'disk.not_found') ? [] : [{ key: dataKey, error, cause: 'machine' }]
+  }
+}
+
+function isDivided(config: Configuration): boolean {
+  return config.get('server.workers') > 1 || config.get('server.shards') > 1
 }
 
 function compare(config: Configuration, facts: Facts | undefined): Comparison {
-  const isSharded = config.get('server.workers') > 1 || config.get('server.shards') > 1 || facts?.sharded !== undefined
-  const ofSettings = settingsRefusal(config, isSharded)
-  if (facts === undefined) return { refusal: undefined, settingsRefusal: ofSettings, warnings: [], startsEmpty: false }
+  const isSharded = isDivided(config) || facts?.sharded !== undefined
+  if (facts === undefined) return { refusals: [], warnings: [], isSharded, startsEmpty: false }
   const path = config.get(dataKey)
-  const warnings: Comparison['warnings'][number][] = []
+  const warnings: Finding[] = []
   if (facts.elsewhere !== undefined && !holdsStore(facts)) {
     const { value, origin } = facts.elsewhere
     const text = `${path} has no store, so the server starts empty, but ${value} has one, and ${origin.label} names it; to serve that, set the data directory to it`
@@ -126,9 +133,13 @@ function compare(config: Configuration, facts: Facts | undefined): Comparison {
     const text = `the store was last written with ${name} = ${value}, but a server uses the default, ${settings[name]}; ${remedyOf(config, key, value)}`
     warnings.push({ kind: 'settings', key, text })
   }
+  const [ofLayout, ofCreation] = [layoutRefusal(config, facts), creationRefusal(config, facts)]
   return {
-    refusal: refusalOf(config, facts),
-    settingsRefusal: ofSettings ?? creationRefusal(config, facts),
+    refusals: [
+      ...(ofLayout ? [{ ...ofLayout, cause: 'layout' as const }] : []),
+      ...(ofCreation ? [{ ...ofCreation, cause: 'settings' as const }] : []),
+    ],
+    isSharded,
     warnings,
     startsEmpty: startsEmpty(config, facts),
   }
@@ -149,13 +160,11 @@ function isChosen(config: Configuration, path: ConfigPath): boolean {
 }
 
 /** Why a start cannot create the store that its directory lacks. */
-function creationRefusal(config: Configuration, stored: Stored): Refusal | undefined {
+function creationRefusal(config: Configuration, stored: Stored): Omit<Refusal, 'cause'> | undefined {
   if (holdsStore(stored)) return undefined
   const path = config.get(dataKey)
   const isAlone = config.get('cluster.coordinator') === ''
-  const isRocksdb = isAlone && config.get('persistence.backend') === 'rocksdb'
-  const keys: ConfigPath[] = isRocksdb ? [createKey, 'persistence.rocksdb.create_if_missing'] : [createKey]
-  const key = keys.find((one) => !config.get(one))
+  const key = keyAgainstCreation(config)
   if (key !== undefined) return { key, error: cliErrors.store_required({ path, setting: key }) }
   const shards = config.get('server.shards')
   if (!isAlone || shards === 0 || shards >= config.get('server.workers')) return undefined
@@ -172,14 +181,16 @@ function remedyOf(config: Configuration, key: ConfigPath, value: unknown): strin
   return `to keep the recorded quota, rounded up to whole GiB, set ${key} = ${gibibytes}${mapped}`
 }
 
-function refusalOf(config: Configuration, { isNode, backend, sharded }: Stored): Comparison['refusal'] {
+function layoutRefusal(
+  config: Configuration,
+  { isNode, backend, sharded }: Stored,
+): Omit<Refusal, 'cause'> | undefined {
   // A replica keeps the backend that it has, and the cluster decides on the shards.
   if (config.get('cluster.coordinator') !== '') return undefined
   const path = config.get(dataKey)
   if (isNode) return { key: 'cluster.coordinator', error: nodeErrors.needs_coordinator({ path }) }
   const asked = { workers: config.get('server.workers'), shards: config.get('server.shards') }
-  const isDivided = asked.workers > 1 || asked.shards > 1
-  const ofSingle = backend !== undefined && isDivided ? cliErrors.not_sharded({ path }) : undefined
+  const ofSingle = backend !== undefined && isDivided(config) ? cliErrors.not_sharded({ path }) : undefined
   const error = sharded === undefined ? ofSingle : shardsRefusal(path, sharded, asked)
   if (error !== undefined) return { key: asked.shards > 0 ? 'server.shards' : 'server.workers', error }
   const { value: wanted, origin } = config.effective('persistence.backend')
@@ -236,7 +247,7 @@ function targetHolds(
 ): Promise<boolean | undefined> {
   const stop = new AbortController()
   const list = async (): Promise<boolean> => {
-    const { Repository } = await import('../directory/backup/repository.ts')
+    const { Repository } = await import('../../directory/backup/repository.ts')
     // `workerCount` keeps the calls off this thread, which a hung volume would block.
     const repository = await Repository.open({ config, env, clock, workerCount: 1 }, '--to')
     try {

@@ -1,0 +1,79 @@
+/** Finds who can get in on each port, and the access that its operator is unlikely to know of. */
+
+import type { AccessRegistry } from '@orbitkv/access'
+import { isLoopback } from '@orbitkv/http'
+import type { Configuration } from '../../config/load.ts'
+import { type Port, portsOf } from '../listener.ts'
+import { isSavedOpen, listsDefault } from '../users-file.ts'
+import type { Finding, Refusal } from './verdict.ts'
+
+const flushCommands = ['flushall', 'flushdb']
+/** The listeners that protected mode keeps on loopback. */
+const protectedListeners: readonly Port['listener'][] = ['redis', 'redisWorker', 'redisTls', 'http', 'orders']
+
+export interface Entrance extends Port {
+  /** Who needs no password. Where `needsCertificate` is set, they still need that. */
+  readonly withoutLogin: 'nobody' | 'this machine' | 'anybody' | 'unknown'
+}
+
+/** `isOpen` says whether the default user needs no password. */
+export function entranceOf(port: Port, { get }: Configuration, isOpen: boolean | undefined): Entrance {
+  const { listener, host, isTls, needsCertificate } = port
+  const whoever = isLoopback(host) ? 'this machine' : 'anybody'
+  const admit = (withoutLogin: Entrance['withoutLogin']): Entrance => ({ ...port, withoutLogin })
+  if (listener === 'metrics') return admit(whoever)
+  if (listener === 'peers') return admit(get('cluster.secret') === '' && !isTls ? whoever : 'nobody')
+  // The etcd API takes a certificate as a login.
+  if (listener === 'etcd' && needsCertificate) return admit(whoever)
+  if (!isOpen) return admit(isOpen === undefined ? 'unknown' : 'nobody')
+  return admit(listener === 'etcd' || get('redis.protected_mode') ? 'this machine' : whoever)
+}
+
+/** The listeners that refuse to open while the default user has no password. A cluster's users may be in its coordinator. */
+export function openHostRefusals(config: Configuration): Refusal[] {
+  if (!config.get('redis.protected_mode') || config.get('cluster.coordinator') !== '') return []
+  const exposed = portsOf(config, false).filter(
+    ({ listener, host }) => protectedListeners.includes(listener) && !isLoopback(host),
+  )
+  const error = new Error('must be a loopback address while the default user has no password; set redis.requirepass')
+  return Array.from(new Set(exposed.map(({ hostKey }) => hostKey)), (key) => ({ key, error, cause: 'access' }))
+}
+
+/** `text` is that of the ACL file, if the default user needs no password. Only a line that a person wrote chooses that. */
+export function openDefaultFindings(path: string | undefined, text: string | undefined): Finding[] {
+  if (text === undefined) return []
+  const finding = { kind: 'open-default', key: 'redis.acl_file' } as const
+  if (!listsDefault(text)) {
+    const remedy = 'add the line "user default off", or list it with nopass if that is intended'
+    return [
+      { ...finding, text: `the ACL file ${path} does not list the default user, so clients need no login; ${remedy}` },
+    ]
+  }
+  if (!isSavedOpen(text)) return []
+  const remedy = "turn that user off, or delete the file's first comment if that is intended"
+  const saved = `ACL SAVE wrote the default user to ${path} without a password, so clients need no login; ${remedy}`
+  return [{ ...finding, text: saved, isStrict: true }]
+}
+
+/** `redis.tls_only` covers every port that takes passwords but that of the etcd API, which has its own certificates. */
+export function clearTextFindings(config: Configuration, entrances: readonly Entrance[]): Finding[] {
+  const isExposed = ({ listener, host, isTls }: Entrance): boolean => listener === 'etcd' && !isTls && !isLoopback(host)
+  if (!config.get('redis.tls_only') || !entrances.some(isExposed)) return []
+  const text =
+    'redis.tls_only is set, but the etcd API takes passwords and data in clear text from other machines; set etcd.tls_cert_file and etcd.tls_key_file'
+  return [{ kind: 'clear-text', key: 'etcd.host', text, isStrict: true }]
+}
+
+export const unlimitedCertificateText: string =
+  "a client certificate whose name is no user's has all rights on the etcd API, without the server's password; create a user of that name, or enable etcd's authentication"
+
+/** The users who are limited to some keys, but may delete all. */
+export function flushingUsers({ users }: AccessRegistry): string[] {
+  const commands = flushCommands.flatMap((name) => users.catalogue.numberOf(name) ?? [])
+  return users.names.filter((name) => {
+    const { isEnabled, selectors } = users.get(name)!
+    const hasPatterns = selectors.some(({ rules }) => rules.some((rule) => /^[~%]/.test(rule)))
+    if (!isEnabled || !hasPatterns || selectors.some(({ allowsAllKeys }) => allowsAllKeys)) return false
+    return selectors.some((selector) => commands.some((one) => selector.commands.allows(one, () => undefined)))
+  })
+}
