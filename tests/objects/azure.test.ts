@@ -139,3 +139,14 @@ test('a managed identity signs in, and uploads name their tier and scope', { ski
   assert.deepEqual([...new Set(sent)], ['Bearer token, Cool, vault'])
   assert.equal(identity.requests, 1)
 })
+
+test('a blob that has snapshots is deleted with them', async (t) => {
+  const asked: unknown[] = []
+  const { objects } = await container(t, ({ headers }, response) => {
+    const snapshots = headers['x-ms-delete-snapshots']
+    asked.push(snapshots)
+    response.writeHead(snapshots ? 202 : 409, snapshots ? {} : { 'x-ms-error-code': 'SnapshotsPresent' }).end()
+  })
+  await objects.delete('key')
+  assert.deepEqual(asked.slice(0, 2), [undefined, 'include'])
+})

@@ -2,12 +2,14 @@
 
 import assert from 'node:assert/strict'
 import { createHash, createHmac } from 'node:crypto'
+import dns from 'node:dns'
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
+import { Socket } from 'node:net'
 import { type TestContext, test } from 'node:test'
 import { MiB } from '@orbitkv/base'
 import { openObjects } from '@orbitkv/objects'
 import { realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
-import { errorAnswer, s3Env, startFaulty } from './servers.ts'
+import { errorAnswer, openBucket, s3Env, startFaulty } from './servers.ts'
 import { keysOf } from './suite.ts'
 
 type Answer = Parameters<typeof startFaulty>[0]
@@ -149,4 +151,71 @@ test('a listing that does not advance is an error', async (t) => {
     await assert.rejects(keysOf(objects, ''), { code: 'objects.refused', message: /does not advance/ })
     assert.equal(requests.length, 2)
   }
+})
+
+for (const isStored of [true, false]) {
+  test(`a completion that finds no upload ${isStored ? 'has lost its reply' : 'starts the upload again'}`, async (t) => {
+    let metadata = {}
+    let uploads = 0
+    const server = await startFaulty((request, response, number) => {
+      const { method, url = '', headers } = request
+      if (method === 'HEAD') return void response.writeHead(isStored ? 200 : 404, metadata).end()
+      if (url.includes('uploads')) {
+        uploads++
+        metadata = { 'x-amz-meta-orbit-crc32c': headers['x-amz-meta-orbit-crc32c'] }
+      }
+      const isGone = method === 'POST' && url.includes('uploadId') && uploads === 1
+      ;(isGone ? errorAnswer(404, 'NoSuchUpload') : accept)(request, response, number)
+    })
+    t.after(() => server.close())
+    const objects = await openBucket(server.endpoint, { settings: { enable_server_side_encryption: 'false' } })
+    t.after(() => objects.close())
+    await objects.put('key', Buffer.alloc(17 * MiB))
+    assert.equal(uploads, isStored ? 1 : 2)
+  })
+}
+
+test('a download that keeps stalling times out', async (t) => {
+  const { objects, requests } = await bucket(t, 's3://bucket?connection_timeout=200ms&retry_count=1', (_, response) => {
+    response.writeHead(200, { 'content-length': 100 }).write('a')
+  })
+  // Some versions of the SDK set no timeout for the body.
+  t.mock.method(Socket.prototype, 'setTimeout', function (this: Socket) {
+    return this
+  })
+  await assert.rejects(objects.get('key'), { code: 'objects.unreachable', message: /stalled/ })
+  assert.equal(requests.length, 2)
+})
+
+test('an endpoint from the environment gets the request for encryption, and addressing selects the host name', async (t) => {
+  const requests: IncomingMessage[] = []
+  const server = await startFaulty((request, ...rest) => {
+    if (request.method === 'PUT') requests.push(request)
+    ;(request.method === 'PUT' ? accept : errorAnswer(403, 'AccessDenied'))(request, ...rest)
+  })
+  t.after(() => server.close())
+  t.mock.method(dns, 'lookup', (_name: string, _options: object, done: (...found: unknown[]) => void) =>
+    process.nextTick(done, null, [{ address: '127.0.0.1', family: 4 }]),
+  )
+  const { port } = new URL(server.endpoint)
+  const endpoint = `http://objects.localhost:${port}`
+  process.env.AWS_ENDPOINT_URL = endpoint
+  t.after(() => delete process.env.AWS_ENDPOINT_URL)
+  for (const query of [
+    'region=r',
+    'region=r&addressing=path',
+    `endpoint=${endpoint}`,
+    `endpoint=${endpoint}&addressing=host`,
+  ]) {
+    const objects = await openObjects(`s3://vault?${query}`, {
+      disk: realDisk(),
+      clock: realClock,
+      randomUint32: realRandomUint32,
+    })
+    await objects.put('key', body).finally(() => objects.close())
+  }
+  assert.deepEqual(
+    requests.map(({ headers }) => `${headers.host!.split('.')[0]} ${headers['x-amz-server-side-encryption']}`),
+    ['vault AES256', 'objects AES256', 'objects AES256', 'vault AES256'],
+  )
 })

@@ -215,7 +215,13 @@ class AzureObjects implements ObjectStore {
 
   async delete(key: string, { signal }: RequestOptions = {}): Promise<void> {
     const blob = this.#blob(key)
-    await this.#request('deleting', key, signal, (sdk) => blob.deleteIfExists(sdk))
+    await this.#request('deleting', key, signal, (sdk) =>
+      blob.deleteIfExists(sdk).catch((error: SdkError) => {
+        // Azure deletes a blob only together with its snapshots.
+        if (error.details?.errorCode !== 'SnapshotsPresent') throw error
+        return blob.deleteIfExists({ ...sdk, deleteSnapshots: 'include' })
+      }),
+    )
   }
 
   /** There is nothing to remove: an upload is a single request, so it leaves no temporary data. */

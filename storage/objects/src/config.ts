@@ -10,6 +10,11 @@ export const s3Config = config({
   region: text({ default: '', why: 'bucket region; empty uses the AWS environment and profile' }),
   bucket: text({ default: '', why: 'bucket name' }),
   prefix: text({ default: 'orbit', why: 'prefix of every object key' }),
+  addressing: choice({
+    default: 'auto',
+    choices: ['auto', 'path', 'host'],
+    why: 'whether requests name the bucket in the path or in the host name; auto uses the path if endpoint is set',
+  }),
   enableSsl: flag({ default: true, why: 'connect with TLS' }),
   connectionTimeout: duration({
     default: 30 * second,
@@ -37,7 +42,8 @@ export const s3Config = config({
   }),
 })
 
-export type S3Config = Values<typeof s3Config.settings>
+type S3Values = Values<typeof s3Config.settings>
+export type S3Config = Omit<S3Values, 'addressing'> & Partial<Pick<S3Values, 'addressing'>>
 
 export const azureConfig = config({
   connectionTimeout: s3Config.settings.connectionTimeout,

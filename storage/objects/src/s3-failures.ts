@@ -55,6 +55,7 @@ export function classifyFailure(error: unknown, request: RequestName): Failure {
   if (expiredNames.has(name)) return permanent('credentials_expired')
   if (name === 'CredentialsProviderError') return permanent('no_credentials')
   if (isRetained(error)) return permanent('retained')
+  if (isUploadGone(error)) return { ...transient('server_failed'), isRetryable: true }
   if (name === 'NoSuchBucket') return permanent('no_bucket')
   if ([301, 307].includes(status) || name === 'AuthorizationHeaderMalformed') {
     const region = $response?.headers?.['x-amz-bucket-region'] ?? "the bucket's region"
@@ -77,6 +78,11 @@ export function isRetained(error: unknown): boolean {
   return /^(RetentionPolicyNotMet|ObjectUnderActiveHold|ObjectLocked)/i.test(
     (error as SdkError | undefined)?.name ?? '',
   )
+}
+
+/** Whether a multipart upload has been completed or aborted. */
+export function isUploadGone(error: unknown): boolean {
+  return (error as SdkError | undefined)?.name === 'NoSuchUpload'
 }
 
 export function statusOf(error: unknown): number | undefined {

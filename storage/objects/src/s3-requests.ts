@@ -3,9 +3,10 @@
  * request; s3-failures.ts translates what it throws.
  */
 
+import type { Readable } from 'node:stream'
 import type { PutObjectCommandInput, StorageClass } from '@aws-sdk/client-s3'
 import { second } from '@orbitkv/base'
-import { assertPeerVersion, type Clock } from '@orbitkv/runtime'
+import { assertPeerVersion, type Clock, realClock } from '@orbitkv/runtime'
 import { md5 } from './checksums.ts'
 import type { S3Config } from './config.ts'
 import { objectsErrors } from './errors.ts'
@@ -67,15 +68,16 @@ export async function openS3(config: S3Config, clock: Clock, isGoogle = false): 
   const sdk = await import('@aws-sdk/client-s3').catch((error: unknown) => {
     throw objectsErrors.sdk_missing({}, error)
   })
-  const { bucket: Bucket, connectionTimeout } = config
+  const { bucket: Bucket, connectionTimeout, addressing = 'auto' } = config
   const endpoint = endpointOf(config)
   // Outside AWS, the region only affects the request signature.
   const region = config.region === '' && endpoint !== undefined ? 'us-east-1' : config.region
   const checksums = config.serviceChecksums === 'when_supported' ? 'WHEN_SUPPORTED' : 'WHEN_REQUIRED'
   const client = new sdk.S3Client({
     ...(region === '' ? {} : { region }),
+    ...(endpoint === undefined ? {} : { endpoint }),
     // Services other than AWS rarely support virtual-hosted bucket names.
-    ...(endpoint === undefined ? {} : { endpoint, forcePathStyle: true }),
+    forcePathStyle: addressing === 'auto' ? endpoint !== undefined : addressing === 'path',
     maxAttempts: config.retryCount + 1,
     retryMode: 'standard',
     requestChecksumCalculation: checksums,
@@ -89,6 +91,15 @@ export async function openS3(config: S3Config, clock: Clock, isGoogle = false): 
       httpsAgent: { keepAlive: true, maxSockets: connectionsMax },
     },
   })
+  /** Where the last request went. Without `endpoint`, the SDK may take an address from the environment or a profile. */
+  let host = ''
+  client.middlewareStack.add(
+    (next) => (args) => {
+      host = (args.request as { hostname: string }).hostname
+      return next(args)
+    },
+    { step: 'build' },
+  )
   const until = (signal: AbortSignal | undefined) => (signal === undefined ? {} : { abortSignal: signal })
   const storageClass = config.storageClass === '' ? {} : { StorageClass: config.storageClass as StorageClass }
   const hasGoogleKey = isGoogle && config.kmsKey !== ''
@@ -101,7 +112,7 @@ export async function openS3(config: S3Config, clock: Clock, isGoogle = false): 
     try {
       await send(forms[0])
       // Google itself ignores the other forms, so a passing refusal must not make them the rule.
-      if (!hostOf(endpoint).endsWith('.googleapis.com')) preconditions = forms
+      if (!host.endsWith('.googleapis.com')) preconditions = forms
     } catch (error) {
       const refusals = { google: [400, 403, 501], 'if-none-match': [501], none: [] as number[] }[forms[0]]
       if (!refusals.includes(statusOf(error) ?? 0) || isRetained(error)) throw error
@@ -143,7 +154,7 @@ export async function openS3(config: S3Config, clock: Clock, isGoogle = false): 
         false,
       (error: Error) => {
         // AWS encrypts every bucket by default, so there the header is safe to omit when the setting cannot be read.
-        if (error.name === 'AccessDenied') return /(^|\.)amazonaws\.com(\.cn)?$/.test(hostOf(endpoint))
+        if (error.name === 'AccessDenied') return /(^|\.)amazonaws\.com(\.cn)?$/.test(host)
         if (error.name !== 'NoSuchBucket' && [404, 405, 501].includes(statusOf(error) ?? 0)) return false
         // The setting is unknown for now, so the next write asks again. If the cause also affects this write, the write
         // reports the error.
@@ -191,7 +202,7 @@ export async function openS3(config: S3Config, clock: Clock, isGoogle = false): 
     async get(Key, range, signal) {
       const Range = range === undefined ? {} : { Range: `bytes=${range.from}-${range.to - 1}` }
       const { Body, Metadata } = await client.send(new sdk.GetObjectCommand({ Bucket, Key, ...Range }), until(signal))
-      const body = Body === undefined ? new Uint8Array(0) : await Body.transformToByteArray()
+      const body = Body === undefined ? new Uint8Array(0) : await readBody(Body as Readable, connectionTimeout)
       return { body, metadata: Metadata ?? {} }
     },
     async head(Key, signal) {
@@ -234,8 +245,23 @@ async function contentMd5(body: Uint8Array, clock: Clock): Promise<string> {
   return (await md5(body, clock)).toString('base64')
 }
 
-function hostOf(endpoint: string | undefined): string {
-  return endpoint === undefined ? 'amazonaws.com' : new URL(endpoint).hostname
+/** Reads a response's body with an idle timeout, because some versions of the SDK end theirs once the headers have arrived. */
+async function readBody(body: Readable, idleMsMax: number): Promise<Uint8Array> {
+  const stall = (): void => void body.destroy(Object.assign(new Error('the download stalled'), { code: 'ETIMEDOUT' }))
+  const chunks: Buffer[] = []
+  let timer = realClock.after(idleMsMax, stall)
+  try {
+    for await (const chunk of body) {
+      chunks.push(chunk)
+      timer.cancel()
+      timer = realClock.after(idleMsMax, stall)
+    }
+  } finally {
+    timer.cancel()
+  }
+  const bytes = new Uint8Array(chunks.reduce((sum, { length }) => sum + length, 0))
+  chunks.reduce((at, chunk) => at + chunk.copy(bytes, at), 0)
+  return bytes
 }
 
 /** Returns the endpoint as a full URL, or undefined to use AWS's default. */

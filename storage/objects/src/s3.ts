@@ -21,7 +21,7 @@ import type { S3Config } from './config.ts'
 import { objectsErrors } from './errors.ts'
 import { checkKey } from './keys.ts'
 import { retrying } from './retry.ts'
-import { attemptsOf, classifyFailure, isRetained, statusOf } from './s3-failures.ts'
+import { attemptsOf, classifyFailure, isRetained, isUploadGone, statusOf } from './s3-failures.ts'
 import { type ListCursor, openS3, type S3Requests, type S3Response } from './s3-requests.ts'
 import type { ChangeOptions, ListOptions, ObjectInfo, ObjectStore, PutOptions, RequestOptions } from './types.ts'
 import { withUploadedFolders } from './uploaded-folders.ts'
@@ -82,15 +82,25 @@ class S3Objects implements ObjectStore {
         if (hasParts) await this.#putParts(key, body, options)
         else await this.#requests.put(this.#prefix + key, body, options)
       } catch (error) {
+        // A completion whose response was lost has ended the upload, so its repeat finds none.
+        if (isUploadGone(error) && (await this.#hasStored(key, checksums, signal))) return
         // An earlier attempt whose response was lost may have created the object. If this was a retry and the stored
         // checksums match, the write has succeeded.
         if (!isAlreadyPresent(error)) throw error
         const refusal = ifAbsent ? objectsErrors.exists({ key, where: this.where }, error) : error
         if (attempt + attemptsOf(error) === 2) throw refusal
-        const { metadata: found } = await this.#requests.head(this.#prefix + key, signal)
-        if (found['orbit-crc32c'] !== checksums) throw refusal
+        if (!(await this.#hasStored(key, checksums, signal))) throw refusal
       }
     })
+  }
+
+  async #hasStored(key: string, checksums: string, signal: AbortSignal | undefined): Promise<boolean> {
+    try {
+      return (await this.#requests.head(this.#prefix + key, signal)).metadata['orbit-crc32c'] === checksums
+    } catch (error) {
+      if (isMissing(error)) return false
+      throw error
+    }
   }
 
   async #putParts(
