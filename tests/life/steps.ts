@@ -19,6 +19,7 @@ import { faults, type Machine } from '@orbitkv/simulation'
 import { backUp, backUpAndVerify, prune } from './backups.ts'
 import type { Life } from './life.ts'
 import { Violation } from './model.ts'
+import { putBackCopies } from './old-copies.ts'
 import { addNode, command } from './operator.ts'
 import { archiveDelayMs } from './oracle.ts'
 import { recover, recoverWithOtherSecret } from './recover.ts'
@@ -31,7 +32,7 @@ const shardsMax = 3
 const checksMax = 5
 
 /** These are never drawn, but each ends a third of the lives. Another step to draw from would change the lives of the kept seeds. */
-export const closingSteps = ['lose all after a recovery', 'lose all after a split and a recovery']
+export const closingSteps = ['lose all after a recovery', 'lose all after a split and a recovery', 'put back copies']
 
 export const steps: Readonly<Record<string, (life: Life) => Promise<unknown>>> = {
   'back up': backUpAndVerify,
@@ -47,6 +48,8 @@ export const steps: Readonly<Record<string, (life: Life) => Promise<unknown>>> =
   'lose all after a split': (life) => loseAllAfter(life, split),
   'lose all after a recovery': (life) => loseAllAfter(life, life.random.pick([loseMajority, loseShard])),
   'lose all after a split and a recovery': (life) => loseAllAfter(life, loseAfterSplit),
+  'put back copies': (life) =>
+    life.random.chance(2) ? putBackCopies(life, split) : loseAllAfter(life, () => putBackCopies(life, split)),
   'start a node without a target': forgetTarget,
   'recover with another secret': (life) => settle(life).then(() => recoverWithOtherSecret(life)),
   split,

@@ -14,6 +14,7 @@ import { hasCode, Mutex, second } from '@orbitkv/base'
 import type { Coordinator, Metadata } from '@orbitkv/coordination'
 import type { EpochStart } from '@orbitkv/engine'
 import { type Fence, type Replica, readStateFile, restoreStateFile, writeStateFile } from '@orbitkv/replication'
+import { voterNodes } from './client.ts'
 import type { NodeOptions } from './options.ts'
 import type { Workers } from './workers.ts'
 
@@ -35,6 +36,8 @@ export interface CounterContext {
   readonly workers: Workers
   /** This worker's replicas, by shard. */
   readonly replicas: ReadonlyMap<number, { readonly replica: Replica }>
+  /** Opens this worker's replica of a shard, which it creates if need be. */
+  readonly open: (shard: number) => Promise<void>
   /** The identity of the node's directory. */
   readonly directory: () => string
   readonly onError: (error: unknown) => void
@@ -66,6 +69,11 @@ export class DirectoryCounter {
     this.#context = context
     this.#path = `${options.path}/counter.json`
     this.#doubtAll = context.workers.gather('doubt', async (records: ReadonlyMap<string, Fence>) => {
+      // The copy may be older than a replica that the node has had since. The empty one that replaces it is an old copy too.
+      for (const [name, record] of records) {
+        const isMissing = context.workers.owns(Number(name)) && !context.replicas.has(Number(name))
+        if (isMissing && voterNodes(record).includes(options.nodeId)) await context.open(Number(name))
+      }
       for (const [shard, { replica }] of context.replicas) await replica.doubt(records.get(String(shard)))
     })
   }

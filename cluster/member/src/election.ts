@@ -10,6 +10,7 @@ import type { ShardRecord } from '@orbitkv/coordination'
 import {
   electionTicks,
   electLeader,
+  hasGoneBack,
   isQuorum,
   type LogHead,
   nodeOf,
@@ -97,7 +98,8 @@ export function needsElection(record: ShardRecord, poll: Poll, hasTimedOut: bool
     ({ followers, fence, head }) => followers && fence.epoch === record.epoch && head.obstacle === undefined,
   )
   const votes = leaderless(record, poll).flatMap(({ head }) => (hasSoundLeader && head.obstacle ? [] : head.replica))
-  return (hasTimedOut || poll.isLeaderGone) && isQuorum(record, votes) && electLeader(record, heads) !== undefined
+  const canElect = electLeader(record, heads) !== undefined && !hasGoneBack(record, heads)
+  return (hasTimedOut || poll.isLeaderGone) && isQuorum(record, votes) && canElect
 }
 
 /** Whether no voter is in a later epoch than the record. Throws `cluster.coordinator_stale` if the coordinator lacks that epoch. */
@@ -134,6 +136,7 @@ export async function elect(scope: ShardScope, record: ShardRecord, preferred: r
   if (winner() === undefined) return
   const isBest = (): boolean => winner()!.obstacle === undefined && heads.some(({ replica }) => rank(replica) === 0)
   await waitFor(client.clock, fences, graceTicks * tickMs, isBest)
+  if (hasGoneBack(record, heads)) return
   const leader = winner()!.replica
   if (await client.metadata.swap('shards', shard, record, { ...record, leader })) {
     await call(nodeOf(leader), 'lead', record.election)

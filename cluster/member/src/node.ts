@@ -131,6 +131,7 @@ export class ClusterNode implements Locator {
       metadata: this.client.metadata,
       workers: this.workers,
       replicas: this.#supervisors,
+      open: (shard) => this.#supervisor(shard).open(),
       directory: () => this.#membership.state.directory,
       onError: (error) => this.#warn(error),
     })
@@ -192,7 +193,7 @@ export class ClusterNode implements Locator {
   }
 
   #serveMethods(): void {
-    const { host, clock } = this.#options
+    const { host } = this.#options
     const { workers } = this
     const shardOf = ([shard]: readonly [number, ...unknown[]]): number => shard
     this.#coordinator.serve()
@@ -244,7 +245,7 @@ export class ClusterNode implements Locator {
       },
     )
     serveTimeReset(workers, this.#options, this.storeClock)
-    serveVerification(workers, clock, (shard) => this.replica(shard))
+    serveVerification(workers, this.client, (shard) => this.replica(shard))
   }
 
   get id(): string {

@@ -18,6 +18,7 @@ import {
   type ReplicaContext,
   votersOf,
 } from '@orbitkv/replication'
+import { leaveOldCopies } from './admin/gone-back.ts'
 import { type ClusterClient, isNamedIn, voterNodes } from './client.ts'
 import {
   elect,
@@ -100,6 +101,7 @@ export class Supervisor implements ShardScope {
   #transfer: { readonly to: string; readonly factor: number } | undefined
   #obstacleTicks = 0
   #ticksUntilRepair = 0
+  #ticksUntilRecovery = 0
   /** The record and plan for which the last step had nothing to do, and how many more ticks may skip their checks. */
   #rest: { readonly record: ShardRecord; readonly planned: readonly string[]; ticks: number } | undefined
 
@@ -280,7 +282,17 @@ export class Supervisor implements ShardScope {
     if (replica.leader?.fence.election === record.election) return this.#lead(record, replica.leader)
     if (this.lostElection !== undefined) throw this.lostElection
     if (this.#leaderlessTicks === 0) this.#rest = { record, planned: this.#planned, ticks: restTicks }
-    await this.#replaceLeader(record)
+    else if (replica.isOldCopy) await this.#recover(record)
+    if (record === this.#record) await this.#replaceLeader(record)
+  }
+
+  async #recover(record: ShardRecord): Promise<void> {
+    if (this.#ticksUntilRecovery-- > 0 || !this.#admit()) return
+    this.#ticksUntilRecovery = retryTicks
+    const recovered = await leaveOldCopies(this, this.#context.node, record)
+    for (const { id } of recovered)
+      this.#context.report('warn', 'the shard has gone back to an old copy, and starts a new history', { shard: id })
+    if (recovered.length > 0) await this.#elect(this.#record!, {}, this.#planned)
   }
 
   /** Starts an election if the shard has no leader, and this node is the one to do so. */

@@ -26,6 +26,7 @@ export interface State {
   readonly fence: Fence
   readonly store: string
   readonly lost?: Entry | undefined
+  readonly oldCopyAt?: number | undefined
   readonly holdMs?: number | undefined
 }
 
@@ -61,6 +62,11 @@ export class ReplicaDirectory {
   /** The replica may have acknowledged entries up to this one that its store lacks. */
   get lost(): Entry | undefined {
     return this.#state.lost
+  }
+
+  /** See `LogHead.oldCopyAt`. */
+  get oldCopyAt(): number | undefined {
+    return this.#state.oldCopyAt
   }
 
   /** The hold that the replica's last leader asked for (rule 11). */
@@ -129,7 +135,9 @@ export class ReplicaDirectory {
     if (this.id === '') return
     if (record === undefined || record.members.length === 0) return this.#noteLoss(anything)
     const isVoter = votersOf(record).includes(this.id)
-    if (isVoter) await this.#noteLoss({ epoch: Math.max(record.epoch, this.fence.epoch), position: unbounded })
+    const epoch = Math.max(record.epoch, this.fence.epoch)
+    await this.#save({ ...this.#state, oldCopyAt: epoch })
+    if (isVoter) await this.#noteLoss({ epoch, position: unbounded })
     // Only its old fence shows that a copy is not part of the shard's present history.
     const isOfHistory = isVoter || this.fence.epoch >= (record.forcedAt ?? 1)
     if (isOfHistory && record.epoch > this.fence.epoch) await this.setFence(record)
@@ -162,7 +170,8 @@ export class ReplicaDirectory {
   /** Call this once the current store durably holds everything up to `lost`. */
   async clearLoss(): Promise<void> {
     for (const path of this.setAside) await this.#context.storage.remove(path)
-    if (this.lost !== undefined) await this.#save({ ...this.#state, lost: undefined })
+    if ((this.lost ?? this.oldCopyAt) !== undefined)
+      await this.#save({ ...this.#state, lost: undefined, oldCopyAt: undefined })
   }
 
   /** Writes a snapshot beside the current store, and returns its name. */

@@ -8,6 +8,7 @@ export {
   electLeader,
   epochAt,
   type Fence,
+  hasGoneBack,
   type LogHead,
 } from './core/epochs.ts'
 export { electionTicks } from './core/progress.ts'

@@ -9,9 +9,8 @@
 
 import { assert, hasCode, Mutex } from '@orbitkv/base'
 import type { BatchCopy, Remains } from '@orbitkv/log'
-import { clusterVersions } from '@orbitkv/routing'
 import type { Store } from '@orbitkv/store'
-import { catchUp } from './catch-up.ts'
+import { catchUp, damagedPeers } from './catch-up.ts'
 import {
   admits,
   commonPosition,
@@ -110,6 +109,10 @@ export class Replica implements ReplicaProtocol {
     }
   }
 
+  get isOldCopy(): boolean {
+    return this.#directory.oldCopyAt !== undefined
+  }
+
   /** Whether it has a status to report. */
   get isOpen(): boolean {
     return this.isHealthy || this.isDamaged
@@ -158,7 +161,7 @@ export class Replica implements ReplicaProtocol {
 
   /** While there is no leader, takes the end of the log from each damaged voter that is ahead. */
   async catchUpWithDamaged(voters: readonly ReplicaStatus[] = []): Promise<void> {
-    for (const { head, fence } of this.#damagedAmong(voters)) {
+    for (const { head, fence } of damagedPeers(this.#context, this.#directory, voters)) {
       await this.#mutex.run(async () => {
         if (this.activeLeader !== undefined || compareEntries(head, this.#lastEntry()) <= 0) return
         if (head.epoch > this.epoch) await this.#raiseFence(fence)
@@ -188,8 +191,9 @@ export class Replica implements ReplicaProtocol {
 
   /** Clears the recorded loss, and removes the stores that were set aside, once the log has caught up with it. */
   async settleLoss(): Promise<void> {
-    const hasMadeUp = (): boolean =>
-      this.isHealthy && this.#directory.lost !== undefined && this.#head().lost === undefined
+    const isInDoubt = (): boolean =>
+      this.#directory.lost !== undefined || (this.isOldCopy && this.#leader !== undefined)
+    const hasMadeUp = (): boolean => this.isHealthy && isInDoubt() && this.#head().lost === undefined
     if (!hasMadeUp()) return
     await this.#mutex.run(async () => {
       if (!hasMadeUp()) return
@@ -471,13 +475,6 @@ export class Replica implements ReplicaProtocol {
     return this.#mutex.run(() => this.#reopen(() => this.#directory.restartFrom(move)))
   }
 
-  /** The other voters that are damaged. Empty below cluster version 2, which added the calls that read from them. */
-  #damagedAmong(statuses: readonly ReplicaStatus[]): ReplicaStatus[] {
-    if (this.#context.host.router.clusterVersion < clusterVersions.second) return []
-    const others = votersOf(this.#directory.fence).filter((voter) => voter !== this.id)
-    return statuses.filter(({ head }) => head.damage !== undefined && others.includes(head.replica))
-  }
-
   async #repair(
     fence: Fence,
     { hasLeader, voters }: { hasLeader: boolean; voters: readonly ReplicaStatus[] },
@@ -485,7 +482,7 @@ export class Replica implements ReplicaProtocol {
     const damaged = this.#damaged
     if (damaged === undefined) return
     const outcome = await damaged.patchLog(votersOf(fence))
-    const searchable = this.#damagedAmong(voters).map(({ head }) => nodeOf(head.replica))
+    const searchable = damagedPeers(this.#context, this.#directory, voters).map(({ head }) => nodeOf(head.replica))
     const isPatched = outcome === 'patched' || (await damaged.patchSorted(searchable))
     // The batches after a hole are dropped only if a leader exists or no voter can fill the hole.
     const mayCut = damaged.mayBeTorn && (hasLeader || outcome === 'beyond-help')
@@ -569,12 +566,13 @@ export class Replica implements ReplicaProtocol {
 
   #head(): LogHead {
     const last = this.#lastEntry()
-    const { lost } = this.#directory
+    const { lost, oldCopyAt } = this.#directory
     const isWhole = lost === undefined || compareEntries(last, lost) >= 0 || this.#leader?.isEstablished
     return {
       replica: this.id,
       ...last,
       lost: isWhole ? undefined : lost,
+      ...(oldCopyAt !== undefined && { oldCopyAt }),
       damage: this.damage,
       ...(this.#damaged?.isEndHidden && { isEndHidden: true }),
       obstacle: this.obstacle,

@@ -31,4 +31,4 @@ export {
   release,
   runInBackground,
 } from './steps.ts'
-export { sweepKeys } from './sweep.ts'
+export { findSlot, sweepKeys } from './sweep.ts'

@@ -1,4 +1,4 @@
-/** Deletes the keys that a split has left on a shard that no longer owns their slots. */
+/** Finds and deletes the keys that a split has left on a shard that no longer owns their slots. */
 
 import {
   attempts,
@@ -6,10 +6,13 @@ import {
   copyKey,
   deleteChange,
   type Keyspace,
+  keyspaceTable,
   type RecordView,
+  retryCold,
   type ScanStep,
 } from '@orbitkv/engine'
 import { slotOf } from '@orbitkv/routing'
+import type { Clock } from '@orbitkv/runtime'
 import type { ShardOwner } from '@orbitkv/store'
 import type { Shard } from './service.ts'
 
@@ -47,6 +50,29 @@ export function* sweepKeys(
     const step: ScanStep = next
     next = yield* attempts(() => sweep(step))
   }
+}
+
+/** Resolves to the slot of the first user key whose slot `isWanted`, if there is one. */
+export async function findSlot(
+  owner: ShardOwner,
+  clock: Clock,
+  isWanted: (slot: number) => boolean,
+): Promise<number | undefined> {
+  let found: number | undefined
+  const visit = ({ bytes, keyStart, keyBytes }: RecordView): void => {
+    const slot = slotOf(bytes, keyStart, keyStart + keyBytes)
+    if (isWanted(slot)) found ??= slot
+  }
+  for (const keyspace of [
+    keyspaceTable.store.data,
+    ...(await retryCold(() => [...owner.keyspaces.all()])).map(({ id }) => id),
+  ]) {
+    for (let next: ScanStep | undefined = scanKeys(owner, keyspace); next && found === undefined; await clock.turn()) {
+      const step: ScanStep = next
+      next = await retryCold(() => step(visit))
+    }
+  }
+  return found
 }
 
 function scanKeys(owner: ShardOwner, keyspace: Keyspace, after?: Uint8Array): ScanStep {

@@ -13,7 +13,7 @@ export {
   type RunningWorker,
   removeDirectory,
 } from './machine.ts'
-export { oldCopyRun } from './old-copies.ts'
+export { oldCopyRun, snapshotDisk } from './old-copies.ts'
 export { type RunResult, randomRun } from './random-run.ts'
 export { recoveryDrills, runRecoveryDrill } from './recovery-drills.ts'
 export { assertLinearizable, type RegisterOperation, RegisterWorkload, registerService } from './registers.ts'

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { seedsFor } from '@orbitkv/base'
+import { clusterStatus, confirmGoneBack, goneBackText, requestSplit, verifyShard } from '@orbitkv/cluster'
 import type { SimulatedCluster } from './cluster.ts'
 import { oldCopyRun, snapshotDisk, unnoticedMsMax } from './old-copies.ts'
 import { present, put, scenario, scenarios } from './scenario-suite.ts'
@@ -17,6 +18,26 @@ function simulate(...[name, ...rest]: Parameters<typeof scenario>): void {
 
 function noticed({ trace }: SimulatedCluster): number {
   return trace.filter((line) => line.includes('is an old copy')).length
+}
+
+function revisionOf(cluster: SimulatedCluster): number {
+  return cluster.leaderOf(0)!.running!.node.replica(0).store.publishedRevision
+}
+
+async function split(cluster: SimulatedCluster, parent: number, first: number): Promise<void> {
+  const { admin, clock } = cluster
+  await admin.metadata.refresh()
+  await requestSplit(admin, { parent, first })
+  while (admin.config.split !== undefined) await clock.sleep(200).then(() => admin.metadata.refresh())
+  await cluster.untilHealthy()
+}
+
+async function putAllBack(cluster: SimulatedCluster, snapshots: readonly (() => void)[]): Promise<void> {
+  for (const machine of cluster.machines) await machine.stop()
+  cluster.checksInvariants = false
+  for (const putBack of snapshots) putBack()
+  cluster.heal()
+  await cluster.verify()
 }
 
 for (const evidence of ['a start', 'a stop', 'writes']) {
@@ -90,17 +111,69 @@ for (const nodes of [1, 3]) {
     async (cluster, leader) => {
       await put(leader, keys)
       const snapshots = cluster.machines.map(snapshotDisk)
-      await put(leader, ['later'])
-      for (const machine of cluster.machines) await machine.stop()
-      cluster.checksInvariants = false
-      for (const putBack of snapshots) putBack()
-      cluster.heal()
-      await cluster.verify()
-      assert.deepEqual([await present(leader, [...keys, 'later']), noticed(cluster)], [keys, nodes])
+      const { metadata } = cluster.admin
+      for (let round = 1; round <= 2; round++) {
+        await put(leader, ['later'])
+        const issued = revisionOf(cluster)
+        await metadata.refresh()
+        const { members } = metadata.get('shards', 0)!
+        await putAllBack(cluster, snapshots)
+        assert.deepEqual([await present(leader, [...keys, 'later']), noticed(cluster)], [keys, round * nodes])
+        assert.ok(revisionOf(cluster) > issued, 'no revision is issued twice')
+        await metadata.refresh()
+        assert.deepEqual(metadata.get('shards', 0)!.members, members, 'no replica is sent again')
+        assert.match(goneBackText(cluster.admin)!, /no transaction is half applied/)
+        const { health, shards } = await clusterStatus(cluster.admin)
+        assert.deepEqual([health, /went back to an old copy/.test(shards[0].problem!)], ['healthy', true])
+        assert.deepEqual(await confirmGoneBack(cluster.admin), [0])
+        assert.equal(goneBackText(cluster.admin), undefined)
+      }
     },
     { nodes },
   )
 }
+
+for (const nodes of [1, 3, 4]) {
+  simulate(
+    `shards that were split off after the copies of ${nodes} nodes inherit their keys`,
+    async (cluster, leader) => {
+      await put(leader, keys)
+      const snapshots = cluster.machines.map(snapshotDisk)
+      await split(cluster, 0, 4096)
+      await split(cluster, 1, 8192)
+      await putAllBack(cluster, snapshots)
+      assert.deepEqual(await present(leader, keys), keys)
+      assert.match(goneBackText(cluster.admin)!, /may be half applied/)
+      assert.deepEqual(await confirmGoneBack(cluster.admin), [0, 1, 2])
+    },
+    { nodes },
+  )
+}
+
+simulate(
+  'verify notices the keys of a parent that has gone back unnoticed',
+  async (cluster, node) => {
+    const { admin, clock } = cluster
+    await put(node, keys)
+    await node.stop()
+    const putBack = snapshotDisk(node)
+    node.start()
+    await cluster.untilHealthy()
+    await split(cluster, 0, 4096)
+    assert.equal((await verifyShard(admin, 0)).result, 'ok')
+    await node.stop()
+    cluster.checksInvariants = false
+    putBack()
+    await admin.metadata.refresh()
+    for (const directory of admin.metadata.all('counters').keys()) await admin.metadata.deleteCounter(directory)
+    node.start()
+    await clock.sleep(8000)
+    await admin.metadata.refresh()
+    const { result, replicas } = await verifyShard(admin, 0)
+    assert.deepEqual([result, /as shard 1 does/.test(replicas[0].problem!)], ['overlapping', true])
+  },
+  { nodes: 1 },
+)
 
 for (const event of ['an outage of the coordinator', 'a restore of the coordinator', 'a full disk']) {
   simulate(`after ${event} and a power cut, two of three nodes serve`, async (cluster, leader, second, third) => {

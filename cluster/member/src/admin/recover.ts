@@ -9,12 +9,21 @@
  * 2. Such a shard has a record before the cluster has one. Otherwise a node would create it empty.
  * 3. A shard that has yet to begin, because it is on standby or being restored, is left as it is.
  * 4. No shard is forced while one of its voters is alive and has not been heard.
+ * 5. A shard that has gone back to old copies is forced too. Its nodes do that themselves where they can (gone-back.ts).
  */
 
 import { second } from '@orbitkv/base'
 import { type ClusterRecord, coordinatorErrors, type ShardRecord } from '@orbitkv/coordination'
 import { historyRevisionStep } from '@orbitkv/engine'
-import { electLeader, type Fence, isQuorum, nodeOf, type ReplicaStatus } from '@orbitkv/replication'
+import {
+  compareEntries,
+  electLeader,
+  type Fence,
+  hasGoneBack,
+  isQuorum,
+  nodeOf,
+  type ReplicaStatus,
+} from '@orbitkv/replication'
 import { SlotMap } from '@orbitkv/routing'
 import type { Address } from '@orbitkv/runtime'
 import { type ClusterClient, isStandby, voterNodes } from '../client.ts'
@@ -61,19 +70,21 @@ export interface ShardRecovery {
   readonly nodes: readonly string[]
 }
 
-interface Survey extends Discovery {
+export interface Survey extends Discovery {
   readonly client: ClusterClient
   readonly config: ClusterRecord
   /** The nodes that have not joined. */
   readonly waiting: readonly string[]
 }
 
-interface Decision {
+export interface Decision {
   readonly id: number
   readonly action: 'unchanged' | 'rebuilt' | 'forced'
   readonly stored: ShardRecord | undefined
   readonly fence: Fence
   readonly replicas: readonly ReplicaStatus[]
+  /** Whether it is forced because its voters are old copies. */
+  readonly isGoneBack?: boolean
 }
 
 /**
@@ -188,7 +199,7 @@ function shardsOf({ config, nodes }: Survey): number[] {
   return [...shards]
 }
 
-function decide({ client, config, nodes, waiting }: Survey, id: number, hasNewSource: boolean): Decision {
+export function decide({ client, config, nodes, waiting }: Survey, id: number, hasNewSource: boolean): Decision {
   const stored = client.metadata.get('shards', id)
   const replicas = nodes.flatMap((node) => node.replicas.get(id) ?? [])
   // If two elections share an epoch, the one with a leader wins, because a quorum has entered it.
@@ -207,15 +218,16 @@ function decide({ client, config, nodes, waiting }: Survey, id: number, hasNewSo
   // Damaged replicas repair each other only once their record is back and their nodes have joined.
   const hasTriedRepair = isStoredCurrent && !ids.some((id) => waiting.includes(nodeOf(id)))
   const canElect = hasTriedRepair ? electLeader(fence, heads) !== undefined : isQuorum(fence, ids)
+  if (hasGoneBack(fence, heads)) return { ...found, action: 'forced', isGoneBack: true }
   if (!canElect) return { ...found, action: 'forced' }
   return { ...found, action: isStoredCurrent ? 'unchanged' : 'rebuilt' }
 }
 
 /** Finds a start for each shard that cannot elect a leader, and tells the caller. */
-async function planForced(
+export async function planForced(
   survey: Survey,
   decisions: readonly Decision[],
-  { sources, onForced, onLost }: RecoverOptions,
+  { sources, onForced, onLost }: Pick<RecoverOptions, 'sources' | 'onForced' | 'onLost'> = {},
 ): Promise<{ starts: Map<Decision, ForcedStart>; lost: LostShard[] }> {
   const { client, nodes } = survey
   for (const [shard, source] of sources ?? []) {
@@ -236,7 +248,7 @@ async function planForced(
   const starts = new Map<Decision, ForcedStart>()
   const lost: LostShard[] = []
   for (const [decision, own] of ownStarts) {
-    const start = sources?.has(decision.id) ? own : (planInheritance(survey, own, plans) ?? own)
+    const start = sources?.has(decision.id) ? own : (planInheritance(survey, own, plans, decision.isGoneBack) ?? own)
     if ('plan' in start) starts.set(decision, start)
     else lost.push(start)
   }
@@ -253,14 +265,22 @@ async function planForced(
   return { starts, lost }
 }
 
-/** Makes one copy the shard's only member. Its first leader starts the new history that the record names. */
-async function force(
+/**
+ * Makes one copy the shard's only member, unless its voters can elect the best copy. Its first leader starts the new history that
+ * the record names.
+ */
+export async function force(
   { client, nodes }: Survey,
   decision: Decision,
   { plan, prepare }: ForcedStart,
 ): Promise<ShardRecovery> {
   const { id, stored, fence, replicas } = decision
-  const { head, revision } = await prepare()
+  const heads = replicas.map(({ head }) => head)
+  const winner = plan.source === 'replica' && plan.parent === undefined ? electLeader(fence, heads) : undefined
+  const keepsVoters = winner !== undefined && heads.every((one) => compareEntries(winner, one) >= 0)
+  const { head, revision } = keepsVoters
+    ? { head: winner, revision: plan.revisionLogged ?? plan.revision }
+    : await prepare()
   // If nothing is left of the shard, the other shards also show how far it had come.
   const isEmpty = revision === 0
   const isOwnCopy = plan.source === 'replica' && plan.parent === undefined && !isEmpty
@@ -273,25 +293,26 @@ async function force(
   const forcedRevision = issued + (isEmpty ? emptyRevisionStep : revisionStep)
   await writeRecord(client, decision, {
     epoch,
-    members: [head.replica],
+    ...(keepsVoters ? { members: fence.members, next: fence.next } : { members: [head.replica] }),
     forming: false,
     forcedAt: epoch,
     forcedRevision,
     ...(plan.source !== 'replica' && { forcedFrom: plan.source }),
+    ...(decision.isGoneBack && { wentBackTo: revision }),
   })
   return { id, action: actionOf[plan.source], nodes: [plan.node] }
 }
 
 /** Names the chosen node in the shard's record first, so that it keeps the replica that it makes. */
-async function forceFromNew(survey: Survey, decision: Decision, start: ForcedStart): Promise<ShardRecovery> {
+export async function forceFromNew(survey: Survey, decision: Decision, start: ForcedStart): Promise<ShardRecovery> {
   const { metadata } = survey.client
   const { id, stored = vacant } = decision
   const current = metadata.get('shards', id)
   const record = current ?? vacant
   const learners = [...new Set([...stored.learners, start.plan.node])]
+  const claimed = { ...record, learners, claim: survey.client.newId() }
   // An election since the survey would show that the shard is not lost.
-  const named =
-    record.election === stored.election && (await metadata.swap('shards', id, current, { ...record, learners }))
+  const named = record.election === stored.election && (await metadata.swap('shards', id, current, claimed))
   if (!named) throw coordinatorErrors.contended({ key: `shards/${id}`, attempts: 1 })
   return force(survey, { ...decision, stored: named }, start)
 }
@@ -299,10 +320,11 @@ async function forceFromNew(survey: Survey, decision: Decision, start: ForcedSta
 async function writeRecord(
   client: ClusterClient,
   { id, stored, replicas }: Decision,
-  fence: Omit<Fence, 'election'> & Pick<ShardRecord, 'forcedFrom'>,
+  fence: Omit<Fence, 'election'> & Pick<ShardRecord, 'forcedFrom' | 'wentBackTo'>,
 ): Promise<void> {
   const learners = replicas.map(({ head }) => nodeOf(head.replica)).filter((node) => !voterNodes(fence).includes(node))
-  const record = { ...fence, election: client.newId(), leader: undefined, learners }
+  const unconfirmed = stored?.wentBackTo !== undefined && { wentBackTo: stored.wentBackTo }
+  const record = { ...unconfirmed, ...fence, election: client.newId(), leader: undefined, learners }
   if (!(await client.metadata.swap('shards', id, stored, record)))
     throw coordinatorErrors.contended({ key: `shards/${id}`, attempts: 1 })
 }

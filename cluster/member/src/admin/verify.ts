@@ -5,8 +5,9 @@
  * yet to reach it.
  */
 
+import { retryCold } from '@orbitkv/engine'
 import { type Replica, replicationErrors } from '@orbitkv/replication'
-import type { Clock } from '@orbitkv/runtime'
+import { findSlot, type Ownership, readOwnership } from '@orbitkv/shard'
 import { type ClusterClient, isStandby, voterNodes } from '../client.ts'
 import type { Workers } from '../workers.ts'
 import { type ClusterStatus, clusterStatus } from './status.ts'
@@ -28,7 +29,8 @@ export interface ReplicaCheck {
 
 export interface ShardCheck {
   readonly id: number
-  readonly result: 'ok' | 'diverged' | 'damaged' | 'incomplete'
+  /** `overlapping`: it has keys whose slots belong to another shard. */
+  readonly result: 'ok' | 'diverged' | 'damaged' | 'overlapping' | 'incomplete'
   readonly revision: number
   readonly replicas: readonly ReplicaCheck[]
 }
@@ -74,12 +76,18 @@ async function compare(client: ClusterClient, id: number): Promise<ShardCheck> {
   let result: ShardCheck['result'] = 'ok'
   if (replicas.some(({ state }) => state === 'damaged')) result = 'damaged'
   else if (new Set(hashes).size > 1) result = 'diverged'
+  else if (replicas.some(({ state, problem }) => state === 'ok' && problem)) result = 'overlapping'
   else if (hashes.length < Math.max(1, nodes.length)) result = 'incomplete'
   return { id, result, revision, replicas }
 }
 
 /** Serves the checks on a node. A store in which they find damage is marked, and then rebuilt from its peers. */
-export function serveVerification(workers: Workers, clock: Clock, replicaOf: (shard: number) => Replica): void {
+export function serveVerification(
+  workers: Workers,
+  client: ClusterClient,
+  replicaOf: (shard: number) => Replica,
+): void {
+  const { clock } = client
   workers.handleShard('pin', Number, (shard: number) => {
     const snapshot = replicaOf(shard).store.snapshot({ name: 'cluster verify' })
     clock.after(pinMs, () => snapshot.close())
@@ -98,11 +106,37 @@ export function serveVerification(workers: Workers, clock: Clock, replicaOf: (sh
       const snapshot = store.snapshot({ revision, name: 'cluster verify' })
       try {
         const [fault] = (await store.verify()).faults
-        if (fault === undefined) return { state: 'ok', hash: await store.contentHash(revision) }
-        return { state: 'damaged', problem: `${fault.file} at byte ${fault.offset}: ${fault.problem}` }
+        if (fault !== undefined)
+          return { state: 'damaged', problem: `${fault.file} at byte ${fault.offset}: ${fault.problem}` }
+        const problem = await findOverlap(client, shard, replicaOf(shard))
+        return { state: 'ok', hash: await store.contentHash(revision), ...(problem && { problem }) }
       } finally {
         snapshot.close()
       }
     },
   )
+}
+
+/** Describes what a replica has of another shard's slots, unless a split is moving them. The key is user data, and is not named. */
+async function findOverlap(
+  client: ClusterClient,
+  shard: number,
+  { store, epoch }: Replica,
+): Promise<string | undefined> {
+  const { slots } = client.config
+  const range = slots.ranges.find((one) => one.shard === shard)
+  if (range === undefined || slots.version === 1 || epoch === 0) return undefined
+  const describe = (slot: number): string | undefined => {
+    const other = slots.ranges.find(({ first, last }) => first <= slot && slot <= last)!.shard
+    if (other === shard) return undefined
+    return `it claims keys of slot ${slot}, as shard ${other} does; see "Two shards claim a key" in the manual's page on disasters`
+  }
+  const ownership = async (): Promise<Ownership | undefined> => retryCold(() => readOwnership(store.owner))
+  const owned = await ownership()
+  if (owned !== undefined)
+    return owned.freeze === undefined && owned.last > range.last ? describe(owned.last) : undefined
+  // The shard has never been part of a split, unless it has gone back to a copy from before one.
+  const slot = await findSlot(store.owner, client.clock, (one) => one < range.first || one > range.last)
+  const hasSplitSince = (await ownership()) !== undefined
+  return slot === undefined || hasSplitSince ? undefined : describe(slot)
 }

@@ -28,6 +28,8 @@ export interface LogHead extends Entry {
   readonly replica: ReplicaId
   /** The replica may have acknowledged entries up to this one that it no longer has. */
   readonly lost?: Entry | undefined
+  /** The shard's epoch when the replica's node found that it is an old copy. It is cleared once the replica has caught up. */
+  readonly oldCopyAt?: number | undefined
   /** What is wrong with the replica's store. A damaged replica cannot lead. */
   readonly damage?: string | undefined
   /** Its repair may still find later entries in its own files. */
@@ -66,23 +68,52 @@ export function electLeader(
   rank: (replica: ReplicaId) => number = () => 0,
 ): LogHead | undefined {
   const voters = heads.filter(({ replica }) => votersOf(set).includes(replica))
-  const isQuorumOf = (some: readonly LogHead[]): boolean =>
-    isQuorum(
-      set,
-      some.map(({ replica }) => replica),
-    )
-  if (!isQuorumOf(voters)) return undefined
+  if (!isQuorumOf(set, voters)) return undefined
   const shown = heads.filter((head) => !head.isEndHidden)
   // A node with a new identity has none of the old replica's data, unless it has set a store aside.
   const hasEveryCopy = votersOf(set).every((voter) =>
     shown.some(({ replica, lost }) => replica === voter || (nodeOf(replica) === nodeOf(voter) && lost === undefined)),
   )
   const wins = (candidate: LogHead): boolean =>
-    isQuorumOf(voters.filter((voter) => supports(voter, candidate))) ||
+    isProved(set, voters, candidate) ||
     // If every copy has answered, an entry that none of them has cannot be recovered by waiting.
     (hasEveryCopy && voters.every((voter) => compareEntries(candidate, voter) >= 0))
   const winners = bestFirst(voters, rank).filter((head) => head.damage === undefined && wins(head))
   return winners.find(({ obstacle }) => obstacle === undefined) ?? winners[0]
+}
+
+/**
+ * Whether the shard may have committed entries that only old copies had, so that it must start a new history. That is known once
+ * every voter's node has answered. It is false again once the fence names that history.
+ */
+export function hasGoneBack(fence: Fence, heads: readonly LogHead[]): boolean {
+  const handledAt = fence.keepsPositions ? 0 : (fence.forcedAt ?? 0)
+  const isOld = (head: LogHead | undefined): boolean => (head?.oldCopyAt ?? -1) >= handledAt
+  const headOf = (voter: ReplicaId): LogHead | undefined =>
+    heads.find(({ replica }) => nodeOf(replica) === nodeOf(voter))
+  const ids = votersOf(fence)
+  if (fence.forming || !ids.every(headOf) || !ids.map(headOf).some(isOld)) return false
+  const voters = heads.filter(({ replica }) => ids.includes(replica))
+  const forgetful = ids.filter((id) => headOf(id)!.replica !== id || isOld(headOf(id)))
+  if (!isQuorum(fence, forgetful) || voters.some((candidate) => isProved(fence, voters, candidate))) return false
+  if (electLeader(fence, heads) !== undefined) return true
+  // A lost disk or damage may leave a backup as the better start, which is the operator's choice.
+  return forgetful.map(headOf).every(isOld) && heads.every(({ damage }) => damage === undefined)
+}
+
+function isQuorumOf(set: ReplicaSet, heads: readonly LogHead[]): boolean {
+  return isQuorum(
+    set,
+    heads.map(({ replica }) => replica),
+  )
+}
+
+/** Whether a quorum of the voters shows that the candidate has every committed entry. */
+function isProved(set: ReplicaSet, voters: readonly LogHead[], candidate: LogHead): boolean {
+  return isQuorumOf(
+    set,
+    voters.filter((voter) => supports(voter, candidate)),
+  )
 }
 
 /** Whether the candidate has every committed entry that the voter ever acknowledged. */

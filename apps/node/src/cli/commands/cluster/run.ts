@@ -25,7 +25,7 @@ import { devCoordinatorPort } from './command.ts'
 import { dev } from './dev.ts'
 import { whenReachable } from './reach.ts'
 import { recover } from './recover.ts'
-import { resetTime, transfer } from './shard-actions.ts'
+import { confirm, resetTime, transfer } from './shard-actions.ts'
 import { rebalance, split } from './split.ts'
 import { problemLines, statusLines } from './status.ts'
 import { shardName } from './summary.ts'
@@ -47,6 +47,7 @@ const actions: Readonly<Record<string, (context: Context, client: ClusterClient)
   rebalance,
   transfer,
   'reset-time': resetTime,
+  confirm,
 }
 /**
  * The actions that are allowed on a coordinator that was restored from a backup. Its records may be out of date, so
@@ -130,7 +131,7 @@ async function verify({ progress: surface, clock }: Context, client: ClusterClie
       result,
       String(revision),
       node,
-      hash?.slice(0, 16) ?? problem,
+      problem || (hash?.slice(0, 16) ?? ''),
     ]),
   )
   const { unservedSlots } = status
@@ -138,7 +139,7 @@ async function verify({ progress: surface, clock }: Context, client: ClusterClie
     problems.some(({ kind }) => kind === 'coordinator-outdated'),
   )
   const ok = shards.every(({ result }) => result === 'ok') && unservedSlots.length === 0 && !isCoordinatorOutdated
-  const isDamaged = shards.some(({ result }) => result === 'damaged' || result === 'diverged')
+  const isDamaged = shards.some(({ result }) => result !== 'ok' && result !== 'incomplete')
   return {
     document: { ok, shards, unservedSlots, isCoordinatorOutdated },
     lines: [...table([['SHARD', 'RESULT', 'REVISION', 'NODE', 'CONTENT'], ...rows], [2]), ...problemLines(status)],

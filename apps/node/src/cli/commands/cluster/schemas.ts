@@ -89,7 +89,7 @@ export const clusterSchemas = {
       isCoordinatorOutdated: field('boolean', 'Whether a node has newer records than the coordinator.'),
       shards: list('The shards.', {
         id: shard,
-        result: field('text', 'ok, diverged, damaged or incomplete.'),
+        result: field('text', 'ok, diverged, damaged, overlapping or incomplete.'),
         revision: field('number', 'The revision that was compared.'),
         replicas: list('Its replicas.', {
           node,
@@ -117,6 +117,11 @@ export const clusterSchemas = {
       shard,
       aheadMs: field('number', "How far the shard's time was set back; 0 if it was not ahead."),
     },
+  },
+  clusterConfirm: {
+    name: 'cluster confirm',
+    where,
+    fields: { shards: list('The shards that had gone back to an old copy.', { id: shard }) },
   },
   clusterSplit: {
     name: 'cluster split, cluster rebalance',
