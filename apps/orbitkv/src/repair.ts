@@ -32,7 +32,16 @@ export async function repairStore(path: string, options: RepairOptions): Promise
   if (report.isWritten) await updateSettingsRecord(disk, target, readSettingsRecord(disk, source) ?? {})
   // The copy will replace the store, so it needs the store's owner.
   if (report.isWritten) handOver(disk, target, source)
-  return { ...report, ...derived }
+  const unused = report.faults.length === 0 ? [] : [...(report.unused ?? []), ...setAsideIn(disk, source)]
+  return { ...report, ...derived, ...(unused.length > 0 && { unused }) }
+}
+
+/** The files that earlier openings have set aside. */
+function setAsideIn(disk: Disk, path: string): string[] {
+  const within = (directory: string): string[] => entriesOf(disk, directory).map((name) => `${directory}/${name}`)
+  return within(`${path}/set-aside`)
+    .filter((directory) => /\/\d$/.test(directory))
+    .flatMap(within)
 }
 
 async function resetDerived(disk: Disk, path: string, options: RepairOptions): Promise<DerivedReport> {

@@ -48,6 +48,8 @@ interface Copied {
   readonly meta: Meta | undefined
   readonly counts: Pick<Meta, 'keyspaces'>
   readonly losses: readonly TableLoss[]
+  /** The files that the table does not list. */
+  readonly unlisted?: readonly string[] | undefined
 }
 
 const batchBytesMax = 1 * MiB
@@ -78,7 +80,12 @@ export async function salvageTableStore(path: string, options: SalvageTableOptio
 async function salvage(path: string, options: SalvageTableOptions, table: Table | undefined): Promise<Salvaged> {
   const { disk, clock, target } = options
   const { storeId } = options.manifest
-  const { meta, counts, losses } = await copyTable(options, { directory: tableDirectoryOf(path), disk, clock }, table)
+  const {
+    meta,
+    counts,
+    losses,
+    unlisted = [],
+  } = await copyTable(options, { directory: tableDirectoryOf(path), disk, clock }, table)
   const tablePosition = meta?.position ?? 0
 
   const config = tableLogSettings(options.config)
@@ -114,7 +121,13 @@ async function salvage(path: string, options: SalvageTableOptions, table: Table 
     await disk.syncDirectory(logDirectoryOf(target))
   }
   const keys = Object.values(counts.keyspaces).reduce((sum, { live }) => sum + live, 0)
-  return { lost, batchesKept: kept.batchesKept, recordsKept: keys + kept.recordsKept }
+  const unused = [...unlisted, ...kept.unused]
+  return {
+    lost,
+    batchesKept: kept.batchesKept,
+    recordsKept: keys + kept.recordsKept,
+    ...(unused.length > 0 && { unused }),
+  }
 }
 
 /** A replay over newer state must reach that state again: it may not skip a batch that the table has, nor end before it. */
@@ -143,9 +156,11 @@ async function copyTable(
   }
   let meta: Meta | undefined
   let source: Table | undefined
+  let unlisted: string[] | undefined
   try {
     if (!context.disk.exists(context.directory)) return { meta, counts, losses }
     source = await openTable({ ...context, readOnly: true, onLoss: (loss) => losses.push(loss) })
+    unlisted = source.unlistedFiles?.()
     const cursor = source.cursor({ start: Uint8Array.of(0), end: Uint8Array.of(section.live + 1), reverse: false })
     let last: Uint8Array = new Uint8Array(0)
     try {
@@ -175,7 +190,7 @@ async function copyTable(
     await source?.close()
   }
   await writeBatch()
-  return { meta, counts, losses }
+  return { meta, counts, losses, unlisted }
 }
 
 /** A log that starts later than the manifest says has lost nothing, if the table holds the earlier batches. */

@@ -1,10 +1,10 @@
 /**
  * Computes `expires` and `avg_ttl` for INFO, which clients request on every connection. For a large database they are
- * estimates.
+ * estimates. So they are beside damage, which must not keep clients from connecting.
  */
 
 import { MiB, Random, second } from '@orbitkv/base'
-import { load } from '@orbitkv/engine'
+import { load, unlessCorrupt } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
 import { redisKeyspace } from '../collections/keyspaces.ts'
 import type { Databases } from '../core/databases.ts'
@@ -66,14 +66,16 @@ function ttlsOf(databases: Databases, database: number, keys: number, random: Ra
 function ttlsOfAll(owner: Owner, bytesMax = Number.POSITIVE_INFINITY): number[] {
   const ttlsMs: number[] = []
   let bytes = 0
-  for (const { expiresAt, valueBytes } of owner.range(redisKeyspace, {})) {
-    ttlsMs.push(Math.max(0, expiresAt - owner.now()))
-    bytes += valueBytes
-    if (bytes > bytesMax) break
-  }
+  unlessCorrupt(() => {
+    for (const { expiresAt, valueBytes } of owner.range(redisKeyspace, {})) {
+      ttlsMs.push(Math.max(0, expiresAt - owner.now()))
+      bytes += valueBytes
+      if (bytes > bytesMax) break
+    }
+  })
   return ttlsMs
 }
 
 function sampleTtl(owner: Owner, random: Random): number {
-  return Math.max(0, (owner.random(redisKeyspace, random)?.expiresAt ?? 0) - owner.now())
+  return Math.max(0, (unlessCorrupt(() => owner.random(redisKeyspace, random))?.expiresAt ?? 0) - owner.now())
 }

@@ -1,7 +1,7 @@
 /** INFO: sections of `name:value` lines, with the names that monitoring tools expect. Fields that do not apply are omitted. */
 
 import { formatBytes, snakeCase } from '@orbitkv/base'
-import { keyspaceTable } from '@orbitkv/engine'
+import { keyspaceTable, unlessCorrupt } from '@orbitkv/engine'
 import type { Durations } from '@orbitkv/metrics'
 import { databaseCount, redisKeyspace } from '../collections/keyspaces.ts'
 import type { Call, CommandSpec } from '../core/command.ts'
@@ -82,7 +82,9 @@ function server(call: Call): Lines {
     orbitkv_shards_total: server.clusterMap().slots.shards.length,
     orbitkv_services: server.services.join(','),
     orbitkv_has_typed_keyspaces: Number(
-      server.ledShards.some(({ databases }) => databases.base.count(keyspaceTable.store.directory) > 0),
+      server.ledShards.some(
+        ({ databases }) => unlessCorrupt(() => databases.base.count(keyspaceTable.store.directory)) !== 0,
+      ),
     ),
     redis_git_sha1: '00000000',
     redis_git_dirty: 0,
@@ -306,7 +308,14 @@ function cpu(): Lines {
   }
 }
 
-function keyspace({ random, server }: Call): Lines {
+/** Clients send INFO to connect, so a damaged store fails it only if this section was named. */
+function keyspace(call: Call): Lines {
+  const { arguments: args } = call
+  const isNamed = Array.from({ length: args.count }, (_, index) => args.text(index).toLowerCase()).includes('keyspace')
+  return isNamed ? keyCounts(call) : (unlessCorrupt(() => keyCounts(call)) ?? { orbitkv_keys_uncounted: 1 })
+}
+
+function keyCounts({ random, server }: Call): Lines {
   const lines: Lines = {}
   for (let database = 0; database < databaseCount; database++) {
     let keys = 0

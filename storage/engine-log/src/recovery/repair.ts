@@ -85,8 +85,10 @@ export async function repairStore(
       faults.push(lostEnd)
       lost.push({ file: lostEnd.file, offset: lostEnd.offset, bytes: 0 })
     }
-    findLeftovers({ disk, log, storeId, directory: shardDirectoryOf(path) }, faults)
-    const report = { faults, lost, batchesKept: found.batchesKept, recordsKept: found.recordsKept }
+    const leftovers = findLeftovers({ disk, log, storeId, directory: shardDirectoryOf(path) }, faults)
+    const unused = faults.length === 0 ? [] : [...new Set([...leftovers, ...found.unused])]
+    const { batchesKept, recordsKept } = found
+    const report = { faults, lost, batchesKept, recordsKept, ...(unused.length > 0 && { unused }) }
     if (faults.length === 0 || dryRun) return { ...report, isWritten: false }
     await makeDurableDirectory(disk, logDirectoryOf(options.target))
     await makeDurableDirectory(disk, shardDirectoryOf(options.target))
@@ -120,6 +122,7 @@ interface Salvaged {
   readonly revision: number
   readonly batchesKept: number
   readonly recordsKept: number
+  readonly unused: readonly string[]
 }
 
 async function salvage(parts: Salvage, path: string, log: Log, config: LogConfig): Promise<Salvaged> {

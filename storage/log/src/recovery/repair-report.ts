@@ -26,6 +26,8 @@ export interface RepairReport {
   readonly recordsKept: number
   /** Whether the repaired store was written. */
   readonly isWritten: boolean
+  /** The files that hold data which the repair did not use. It may be newer than the repaired store. Absent if there are none. */
+  readonly unused?: readonly string[]
   /** After a loss: the indexes that refuse reads until a program has declared them, and so built them again. */
   readonly indexesToRebuild?: readonly { readonly keyspace: string; readonly index: string }[]
   /** After a loss: the new names of the keyspaces whose own names were lost. Their keys and values are bytes. */

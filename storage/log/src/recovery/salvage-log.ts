@@ -16,6 +16,7 @@ import { findSortedRecord, forEachSortedRecord } from '../segments/sorted-segmen
 import { readWhole } from './find-segment-manifest.ts'
 import { recoverLog } from './recovery.ts'
 import type { Lost, Salvage } from './repair-report.ts'
+import { positionAt } from './set-aside.ts'
 
 export interface LogSalvaged {
   readonly faults: Fault[]
@@ -25,6 +26,8 @@ export interface LogSalvaged {
   readonly revision: number
   readonly batchesKept: number
   readonly recordsKept: number
+  /** The segments that begin with a batch, but of which none was kept. */
+  readonly unused: readonly string[]
 }
 
 /** A copy of a record salvaged from a damaged batch. */
@@ -58,6 +61,7 @@ export async function salvageLog(parts: Salvage, log: Log, { segmentBytes }: Log
     revision: salvage.revision,
     batchesKept: salvage.batchesKept,
     recordsKept: salvage.recordsKept,
+    unused: salvage.unused(),
   }
 }
 
@@ -76,6 +80,7 @@ class LogSalvage {
   #end = segmentHeaderBytes
   #output: { number: number; seed: number; end: number; file: DiskFile } | undefined
   readonly #files: DiskFile[] = []
+  readonly #used = new Set<number>()
 
   constructor(parts: Salvage, log: Log) {
     this.#parts = parts
@@ -100,6 +105,7 @@ class LogSalvage {
     this.#time = head.time
     this.#epoch = head.epoch
     this.#segment = segment.number
+    this.#used.add(segment.number)
     this.#end = head.offset + head.batchBytes
     this.batchesKept++
     this.recordsKept += head.recordCount
@@ -113,6 +119,16 @@ class LogSalvage {
     if (saved.length === 0) return
     if (this.#output === undefined) this.#begin({ number: last, seed: 0 })
     this.#appendSaved(saved, Number.POSITIVE_INFINITY)
+  }
+
+  unused(): string[] {
+    const { disk } = this.#parts
+    const { directory } = this.#log
+    return disk
+      .list(directory)
+      .filter((name) => segmentNumberOf(name) !== undefined && !this.#used.has(segmentNumberOf(name)!))
+      .map((name) => `${directory}/${name}`)
+      .filter((file) => positionAt(disk, file, segmentHeaderBytes) !== undefined)
   }
 
   async finish(): Promise<void> {

@@ -59,13 +59,15 @@ export function hasStraySegment(disk: Disk, logDirectory: string, position: numb
   const numbers = entriesOf(disk, logDirectory).flatMap((name) => segmentNumberOf(name) ?? [])
   const next = numbers.find((number) => number > segment)
   if (next === undefined || !numbers.includes(segment)) return false
-  const positionAt = (number: number, offset: number): number | undefined => {
-    const header = Buffer.alloc(batchHeaderBytes)
-    withFile(disk, `${logDirectory}/${segmentFileName(number)}`, (file) =>
-      readOrZeros(file, header, 0, header.length, offset),
-    )
-    const isBatch = header.readUInt32LE(batchHeader.magic) === batchMagic
-    return isBatch ? Number(header.readBigUInt64LE(batchHeader.position)) : undefined
-  }
-  return positionAt(segment, bytes) === undefined && (positionAt(next, segmentHeaderBytes) ?? Infinity) > position + 1
+  const at = (number: number, offset: number): number | undefined =>
+    positionAt(disk, `${logDirectory}/${segmentFileName(number)}`, offset)
+  return at(segment, bytes) === undefined && (at(next, segmentHeaderBytes) ?? Infinity) > position + 1
+}
+
+/** The position of the batch that begins at an offset of a log segment, if one does. */
+export function positionAt(disk: Disk, path: string, offset: number): number | undefined {
+  const header = Buffer.alloc(batchHeaderBytes)
+  withFile(disk, path, (file) => readOrZeros(file, header, 0, header.length, offset))
+  const isBatch = header.readUInt32LE(batchHeader.magic) === batchMagic
+  return isBatch ? Number(header.readBigUInt64LE(batchHeader.position)) : undefined
 }

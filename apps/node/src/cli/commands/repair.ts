@@ -65,6 +65,7 @@ async function repairDirectory(context: Context, directory: DataDirectory, targe
     batchesKept: total(reports, 'batchesKept'),
     recordsKept: total(reports, 'recordsKept'),
     isWritten: repaired.length > 0,
+    unused: reports.flatMap(({ unused = [] }) => unused),
     indexesToRebuild: [...new Map(indexes.map((index) => [JSON.stringify(index), index])).values()],
     keyspacesRenamed: [...new Set(reports.flatMap(({ keyspacesRenamed = [] }) => keyspacesRenamed))],
   }
@@ -111,6 +112,7 @@ function document(path: string, target: string, report: RepairReport): object {
       ...(range.keys?.after === undefined ? {} : { keyAfter: jsonFromBytes(range.keys.after) }),
       ...(range.keys?.before === undefined ? {} : { keyBefore: jsonFromBytes(range.keys.before) }),
     })),
+    ...(report.unused?.length && { unused: report.unused.map((file) => ({ file })) }),
     ...(indexesToRebuild.length > 0 && { indexesToRebuild }),
     ...(keyspacesRenamed.length > 0 && { keyspacesRenamed: keyspacesRenamed.map((name) => ({ name })) }),
     batchesKept,
@@ -133,6 +135,8 @@ async function printReport(
   }
   const lines = faults.map(({ file, offset, problem }) => `${file}: damaged at byte ${offset}: ${problem}`)
   lines.push(...lost.map((range) => `lost: ${describe(range)}`))
+  for (const file of report.unused ?? [])
+    lines.push(`not used: ${file}, which may hold newer data; keep it until you know that nothing is missing`)
   for (const name of report.keyspacesRenamed ?? [])
     lines.push(`lost: the name of a keyspace or index; its records are in the keyspace ${name}`)
   for (const { keyspace, index } of report.indexesToRebuild ?? [])
