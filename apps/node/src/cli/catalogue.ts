@@ -16,6 +16,7 @@ import { ordersCommand } from './commands/orders/command.ts'
 import { planCommand } from './commands/plan/command.ts'
 import { regionCommand } from './commands/region/command.ts'
 import { slowCommand, topCommand } from './commands/requests/command.ts'
+import { resetTimeCommand } from './commands/reset-time/command.ts'
 import { tierCommand } from './commands/tier/command.ts'
 import { unlockCommand } from './commands/unlock/command.ts'
 import {
@@ -368,6 +369,7 @@ export const commands: readonly Command[] = [
   backupCommand,
   restoreCommand,
   compact,
+  resetTimeCommand,
   unlockCommand,
   bench,
   planCommand,

@@ -30,6 +30,7 @@ export const runners: Readonly<Record<string, () => Promise<RunCommand>>> = {
   region: async () => (await import('./commands/region/run.ts')).region,
   backup: async () => (await import('./commands/backup/run.ts')).backup,
   restore: async () => (await import('./commands/restore.ts')).restore,
+  'reset-time': async () => (await import('./commands/reset-time/run.ts')).resetTime,
   compact: async () => (await import('./commands/compact.ts')).compact,
   unlock: async () => (await import('./commands/unlock/run.ts')).unlock,
   bench: async () => (await import('./commands/bench/run.ts')).bench,

@@ -13,6 +13,7 @@ import { diskSchemas } from './commands/disk/command.ts'
 import { ordersSchemas } from './commands/orders/schemas.ts'
 import { regionSchemas } from './commands/region/schemas.ts'
 import { requestSchemas } from './commands/requests/command.ts'
+import { resetTimeSchema } from './commands/reset-time/command.ts'
 
 export interface Field {
   readonly type: 'text' | 'number' | 'boolean' | 'bytes' | 'any' | 'object' | 'list'
@@ -291,6 +292,7 @@ export const schemas = {
         offset: number('Byte offset in the file.'),
         problem: text('A description of the problem.'),
       }),
+      unused: optional(list('Files whose data the repair did not use. It may be newer.', { file: text('The file.') })),
       lost: list('File ranges that could not be recovered.', {
         file: text('The file.'),
         offset: number('Byte offset in the file.'),
@@ -333,6 +335,7 @@ export const schemas = {
       bytesAfter: number('Bytes of records after compaction.'),
     },
   },
+  resetTime: resetTimeSchema,
   backup: {
     name: 'backup',
     where: 'standard output, one document',

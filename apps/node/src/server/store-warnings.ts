@@ -8,6 +8,7 @@ import type { Logger } from './log.ts'
 /** The check interval. The store keeps running despite these problems, so the log is the only sign of them. */
 const checkMs = 10 * second
 const clockSkewMsMax = 10 * second
+const aheadMessage = 'store time is ahead of the system clock'
 const damagedMessage = 'the store is damaged; run `orbit verify`'
 const upkeepMessage = /^(cannot write a checkpoint|compaction is stalled|few file descriptors)/
 
@@ -57,6 +58,10 @@ export class StoreWarnings {
     return [...this.#lastLogged].flatMap(([message, reason]) => (reason && upkeepMessage.test(message) ? message : []))
   }
 
+  get isTimeAhead(): boolean {
+    return Boolean(this.#lastLogged.get(aheadMessage))
+  }
+
   /** Call this before closing the store. */
   stop(): void {
     this.#timer?.cancel()
@@ -71,10 +76,7 @@ export class StoreWarnings {
     const hasYielded = historyRevisionsYielded > this.#revisionsYielded
     this.#revisionsYielded = historyRevisionsYielded
     this.#warnOnce('disk space is low', hasYielded ? `dropped history before revision ${oldestRevision}` : '')
-    this.#warnOnce(
-      'store time is ahead of the system clock',
-      clockSkewMs > clockSkewMsMax ? 'the clock was set back' : '',
-    )
+    this.#warnOnce(aheadMessage, clockSkewMs > clockSkewMsMax ? 'the clock was set back' : '')
     this.#warnOnce('cannot write a checkpoint: opening will take longer', details.checkpointProblem)
     if (details.directCommitsProblem && !toldOfFallback.has(logger)) {
       toldOfFallback.add(logger)

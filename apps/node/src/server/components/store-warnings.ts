@@ -2,8 +2,13 @@
 
 import type { Service, Shard } from '@orbitkv/shard'
 import type { Component, WorkerContext } from '../component.ts'
-import { nodeWarnings } from '../monitoring/warnings.ts'
+import { nodeWarnings, type Warning } from '../monitoring/warnings.ts'
 import { StoreWarnings } from '../store-warnings.ts'
+
+const timeAhead: Warning = {
+  kind: 'time-ahead',
+  text: "the store's time is ahead of the clock, so absolute deadlines pass early; check the clock, stop the server and run orbit reset-time",
+}
 
 export function start(worker: WorkerContext): Component {
   const { host, logger, serviceShards } = worker
@@ -14,6 +19,11 @@ export function start(worker: WorkerContext): Component {
       text: `a store reports "${trouble}"; the log has the reason`,
     })),
   )
+  // A cluster compares each shard's time with its own, and reports that as a problem of the shard.
+  if (worker.config.get('cluster.coordinator') === '')
+    worker
+      .shared(nodeWarnings)
+      .sources.push(async () => ([...running].some((one) => one.isTimeAhead) ? [timeAhead] : []))
   const watch = ({ store, clock }: Shard): Service => {
     const warnings = new StoreWarnings({ store, logger, clock })
     warnings.start()
