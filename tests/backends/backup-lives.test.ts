@@ -1,15 +1,16 @@
 /**
  * Random lives of a store and its backups. After each event that changes the target, every listed backup must restore the
- * state that the store showed when it was taken, by its number, time or revision, and the target must verify.
+ * state that the store showed when it was taken, by its number, time or revision, and the target must verify. The clock
+ * jumps in both directions, and a copy of the store writes to the target beside the store's own schedule.
  */
 
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import { test } from 'node:test'
-import { BackupRepository, pruneBackups, verifyBackups } from '@orbitkv/backup'
-import { KiB, Random, seedsFor } from '@orbitkv/base'
+import { BackupRepository, BackupSchedule, backupConfig, pruneBackups, verifyBackups } from '@orbitkv/backup'
+import { day, KiB, Random, seedsFor } from '@orbitkv/base'
 import { FolderObjects } from '@orbitkv/objects'
-import { realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import { type Clock, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { type Backend, convert, open, type RestoreOptions, repairStore, restore, type Store } from 'orbitkv'
 import { temporaryFolder } from '../support/files.ts'
 
@@ -30,13 +31,17 @@ interface Taken {
   readonly sequence: number
   readonly revision: number
   readonly state: readonly string[]
-  /** A time after the backup, and before the next event. */
-  readonly timeAfter: number
+  /** When it was really taken, and by how much the clock was wrong. */
+  readonly realTime: number
+  readonly offsetMs: number
 }
+
+let offsetMs = 0
+const clock: Clock = { ...realClock, now: () => realClock.now() + offsetMs }
 
 async function withStore<Result>(path: string, use: (store: Store) => Promise<Result>): Promise<Result> {
   const { backend = 'mmap' } = JSON.parse(fs.readFileSync(`${path}/orbit.json`, 'utf8'))
-  const store = await open(path, { ...settings, backend })
+  const store = await open(path, { ...settings, backend, clock })
   return use(store).finally(() => store.close())
 }
 
@@ -50,6 +55,8 @@ class Life {
   readonly #data: string
   readonly #target: string
   readonly #random: Random
+  /** For the wrong clocks and second writers, so that the kept seeds keep their other events. */
+  readonly #more: Random
   readonly #vault: BackupRepository
   readonly #copies: string[] = []
   #taken: Taken[] = []
@@ -59,6 +66,7 @@ class Life {
     this.#data = `${folder}/data`
     this.#target = `${folder}/backups`
     this.#random = new Random(seed)
+    this.#more = new Random(~seed)
     const parts = { disk: realDisk(), clock: realClock, randomUint32: realRandomUint32 }
     this.#vault = new BackupRepository({ ...parts, objects: new FolderObjects(this.#target, parts) })
   }
@@ -76,9 +84,12 @@ class Life {
       'restore',
       'prune',
     ] as const
+    offsetMs = 0
     await (await open(this.#data, { ...settings, backend })).close()
     for (const event of ['write', 'copy', 'write', 'backUp'] as const) await this.#run(event)
     for (let count = 0; count < eventsPerLife; count++) {
+      if (this.#more.chance(3))
+        await this.#run(this.#more.pick(['setClock', 'setClock', 'resetTime', 'runCopy'] as const))
       await this.#run(random.pick(events))
       if (random.chance(3)) await this.#run('copy')
       if (random.chance(2)) await this.#run('write')
@@ -100,6 +111,46 @@ class Life {
         await (random.chance(8) ? store.delete(key) : store.put(key, String(random.uint32()).padEnd(5000)))
       }
     })
+  }
+
+  setClock(): void {
+    offsetMs = offsetMs === 0 ? this.#more.pick([-400, -1, 1, 400]) * day : 0
+    this.story.push(`(${offsetMs / day} days)`)
+  }
+
+  resetTime(): Promise<unknown> {
+    return withStore(this.#data, async ({ owner }) => owner.resetTime())
+  }
+
+  /** A copy takes a write and a backup while the store's schedule runs. The store's next archive must win the target back. */
+  async runCopy(): Promise<void> {
+    const copy = `${this.#folder}/trial-${this.story.length}`
+    fs.cpSync(this.#data, copy, { recursive: true })
+    await withStore(this.#data, async (store) => {
+      const config = backupConfig.parse({})
+      const options = { source: store, vault: this.#vault, disk: realDisk(), clock, config, isStandalone: true }
+      const schedule = new BackupSchedule({ ...options, tell: () => {} })
+      const archive = async (): Promise<void> => {
+        await store.put('key:live', String(this.#more.uint32()))
+        await schedule.archiveRest(new AbortController().signal)
+      }
+      await archive()
+      await this.#noteNewest(store)
+      await withStore(copy, (trial) => trial.put('key:trial', '').then(() => this.#take(trial, 'incremental')))
+      await archive()
+      await this.#noteNewest(store)
+      assert.ok(schedule.hasRival)
+    })
+    await this.#check(this.#taken.at(-1)!.storeId)
+  }
+
+  async #noteNewest(store: Store): Promise<void> {
+    const hold = await store.holdFiles()
+    await hold.release()
+    const { storeId } = hold
+    const { kind, sequence, end } = (await this.#vault.manifests(storeId)).at(-1)!
+    const taken = { storeId, sequence, revision: end.revision, state: await stateOf(store) }
+    if (kind !== 'archive') this.#taken.push({ ...taken, realTime: realClock.now(), offsetMs })
   }
 
   compact(): Promise<unknown> {
@@ -134,28 +185,32 @@ class Life {
   async restore(): Promise<void> {
     const { storeId, sequence } = this.#random.pick(this.#taken)
     fs.rmSync(this.#data, { recursive: true })
-    await restore(this.#target, this.#data, { storeId, backup: sequence })
+    await restore(this.#target, this.#data, { storeId, backup: sequence, clock })
   }
 
   async prune(): Promise<void> {
-    const { storeId, sequence, timeAfter } = this.#random.pick(this.#taken)
-    await pruneBackups({ vault: this.#vault, clock: realClock, storeId, keepMs: 0, keepFrom: timeAfter })
+    const { storeId, sequence, realTime } = this.#random.pick(this.#taken)
+    await pruneBackups({ vault: this.#vault, clock: realClock, storeId, keepMs: 0, keepFrom: realTime })
     const [oldest] = await this.#vault.manifests(storeId)
-    this.#taken = this.#taken.filter(
-      (one) => one.storeId !== storeId || one.sequence >= Math.min(sequence, oldest.sequence),
-    )
+    // Only a backup whose clock was right can show that those after it are young.
+    const isYoung = (one: Taken): boolean => one.storeId === storeId && one.realTime > realTime && one.offsetMs === 0
+    const needed = Math.min(this.#taken.find(isYoung)?.sequence ?? Infinity, oldest.sequence)
+    const isRight = this.#taken.every((one) => one.offsetMs === 0)
+    const keptFrom = isRight ? Math.min(sequence, needed) : needed
+    this.#taken = this.#taken.filter((one) => one.storeId !== storeId || one.sequence >= keptFrom)
     await this.#check(storeId)
   }
 
   async backUp(): Promise<void> {
     const kind = this.#random.chance(5) ? 'full' : 'incremental'
-    const made = await withStore(this.#data, async (store) => ({
-      state: await stateOf(store),
-      ...(await store.backup(this.#target, { kind })),
-    }))
+    await withStore(this.#data, (store) => this.#take(store, kind))
+    await this.#check(this.#taken.at(-1)!.storeId)
+  }
+
+  async #take(store: Store, kind: 'full' | 'incremental'): Promise<void> {
+    const made = { state: await stateOf(store), ...(await store.backup(this.#target, { kind })) }
     this.story.push(`(${made.kind} ${made.sequence} at revision ${made.revision})`)
-    this.#taken.push({ ...made, timeAfter: realClock.now() })
-    await this.#check(made.storeId)
+    this.#taken.push({ ...made, realTime: realClock.now(), offsetMs })
   }
 
   async #check(storeId: string): Promise<void> {
@@ -169,7 +224,7 @@ class Life {
       if (index === taken.length - 1) choices.push({})
       const choice = this.#random.pick(choices)
       const path = `${this.#folder}/restored`
-      await restore(this.#target, path, { storeId, ...choice })
+      await restore(this.#target, path, { storeId, clock, ...choice })
       assert.deepEqual(await withStore(path, stateOf), state, `backup ${sequence}, by ${JSON.stringify(choice)}`)
       fs.rmSync(path, { recursive: true })
     }

@@ -80,6 +80,14 @@ async function steps(target: string, folder: string, env: Record<string, string>
   )
   // The restored store has a new id, so it can be backed up to the same target.
   await orbitOk(['backup', '--data', 'latest', ...to], options)
+  const heir = await orbitJson<{ from: string }>(
+    ['restore', ...from, '--data', 'heir'],
+    schemas.restore.fields,
+    options,
+  )
+  assert.notEqual(heir.from, made.store)
+  // Neither of two stores that were restored from one backup has replaced the other.
+  await orbitOk(['backup', '--data', 'first', ...to], options)
   const several = await orbit(['restore', ...from, '--data', 'none'], options)
   assert.match(several.stderr, /backup\.which_store/)
   await orbitOk(['restore', ...from, '--store', made.store, '--data', 'named'], options)

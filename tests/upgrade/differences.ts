@@ -160,6 +160,15 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
       program: 'cancelled-failed-run.test.ts',
       wrongResult: /a cancelled mailing was sent/,
     },
+    {
+      tests: [
+        'storage/backup/src/backup.fault.test.ts: too little space, no backup, an unknown store and several stores each have their own error',
+        'tests/cli/backup.test.ts: backup and restore with a directory',
+        'tests/cli/backup.test.ts: backup and restore on S3, encrypted',
+      ],
+      program: 'restored-again.test.ts',
+      wrongResult: /has backups of several stores/,
+    },
   ],
 }
 

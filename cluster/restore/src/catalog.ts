@@ -4,7 +4,7 @@
  * of its own.
  */
 
-import { type BackupRepository, chooseId, type SetMember, type Unreadable } from '@orbitkv/backup'
+import { type BackupRepository, chooseId, findHeir, type SetMember, type Unreadable } from '@orbitkv/backup'
 import { SlotMap, serviceShardMin, shardName } from '@orbitkv/routing'
 import type { BackupTarget } from './target.ts'
 
@@ -35,9 +35,20 @@ export async function listSets(repository: BackupTarget): Promise<BackupSet[]> {
   }))
 }
 
-/** Returns the backup set with the id `wanted`, or the only set if no id is given. */
-export async function pickSet(repository: BackupTarget, wanted: string | undefined): Promise<BackupSet> {
+/** Returns the backup set with the id `wanted`, or else the only set. With a restore `point`, that may be one which replaced the others. */
+export async function pickSet(
+  repository: BackupTarget,
+  wanted: string | undefined,
+  point?: Parameters<typeof findHeir>[1],
+): Promise<BackupSet> {
   const sets = await listSets(repository)
+  if (point !== undefined && sets.every(({ unreadable }) => unreadable.length === 0)) {
+    const withVault = (member: SetMember) => ({ ...member, vault: repository.at(member.directory) })
+    wanted ??= await findHeir(
+      sets.map(({ id, members }) => ({ id, members: members.map(withVault) })),
+      point,
+    )
+  }
   const ids = sets.map(({ id }) => id)
   return sets[ids.indexOf(chooseId(ids, wanted, repository.where))]
 }

@@ -1,6 +1,14 @@
 /** Asks a lineage for paths (path.ts), and reads from the target what the answers need. */
 
-import { backupErrors, type Moment, momentOfTime, resolveMoment, retryMisses, StoreListing } from '@orbitkv/backup'
+import {
+  backupErrors,
+  describeAhead,
+  type Moment,
+  momentOfTime,
+  resolveMoment,
+  retryMisses,
+  StoreListing,
+} from '@orbitkv/backup'
 import { OrbitError } from '@orbitkv/base'
 import { highestCut } from '@orbitkv/regions'
 import { serviceShardMin } from '@orbitkv/routing'
@@ -51,7 +59,12 @@ export async function resolveSetMoment(
     const listings = await Promise.all(
       set.members.map((one) => StoreListing.read(repository.at(one.directory), one.storeId)),
     )
-    return retryMisses(() => momentOfTime(listings, moment.time))
+    const named = await retryMisses(() => momentOfTime(listings, moment.time))
+    for (const [index, listing] of named !== undefined && 'sequencesMax' in named ? [] : listings.entries()) {
+      for (const warning of await retryMisses(() => describeAhead(listing, moment.time)))
+        warn(`${set.members[index].directory}: ${warning}`)
+    }
+    return named
   }
   let resolved = moment
   for (const { directory, storeId } of set.members) {

@@ -95,6 +95,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
       disk: options.disk,
       clock: shard.clock,
       config: options.config,
+      isStandalone: shard.epoch === 0,
       tell: (event) => this.#onEvent(event),
       onWaiting: (isWaiting) => this.#onWaiting(isWaiting),
       onArchived: ArchiveProgress.of(shard).advance,
@@ -235,6 +236,8 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     if (event.kind === 'failed') {
       this.failures++
       logger.log('warn', `a backup of shard ${this.shard.id} failed and will be retried`, event.error)
+    } else if (event.kind === 'rival') {
+      logger.log('warn', `another server writes the backups of shard ${this.shard.id}`, event.error)
     } else if (event.kind === 'pruned') {
       const { backupsRemoved: backups, piecesRemoved: objects, backupsRetained, piecesRetained = 0 } = event
       if (backups + objects > 0) logger.tell('info', 'old backups removed', { backups, objects, ...where })

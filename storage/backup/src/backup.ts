@@ -35,6 +35,7 @@ import {
 import { PieceIndex } from './pieces.ts'
 import { CopyRate } from './rate.ts'
 import type { BackupRepository } from './repository.ts'
+import { Writer } from './writer.ts'
 
 type BackupHold = TieredHold & Pick<Manifest, 'shardState'>
 
@@ -65,6 +66,10 @@ export interface BackupOptions {
   readonly exclusive?: <Result>(run: () => Promise<Result>) => Promise<Result>
   /** The chain from the previous backup's report, which saves reading it again. */
   readonly chain?: Chain | undefined
+  /** The writer of the earlier backups of a schedule. Default: a new one. */
+  readonly writer?: Writer
+  /** Whether to ask the target if another writer has gone on from `chain`. */
+  readonly watchesTarget?: boolean | undefined
   /**
    * Whether a `BackupSchedule` makes this backup. The cold-tier objects that a scheduled backup refers to are released
    * when the backup is pruned. Those of any other backup are kept until an operator releases them.
@@ -101,6 +106,8 @@ class Backup {
   readonly #hold: BackupHold
   readonly #options: BackupOptions
   readonly #startedAt: number
+  readonly #writer: Writer
+  #parent: number | undefined
   /** The requested kind, or `full` if an object of the existing chain turns out to be lost. */
   #kind: BackupKind
   #divergence: Divergence | undefined
@@ -111,6 +118,7 @@ class Backup {
     this.#hold = hold
     this.#options = options
     this.#kind = options.kind
+    this.#writer = options.writer ?? new Writer(options.vault.randomUint32)
     // Cold objects are released once their marker is older than every scheduled backup, and the clock may have jumped since.
     const markedAt = options.isScheduled ? hold.cold?.markedAt : undefined
     this.#startedAt = Math.min(options.clock.now(), markedAt ?? Number.POSITIVE_INFINITY)
@@ -119,14 +127,19 @@ class Backup {
   async run(): Promise<BackupReport> {
     const { vault, disk, kind } = this.#options
     const { storeId } = this.#hold
-    const given = this.#options.chain
-    const chain = given !== undefined && given.storeId === storeId ? given : await Chain.read(vault, storeId)
+    const { chain: given, watchesTarget } = this.#options
+    const isCurrent = given?.storeId === storeId && !(watchesTarget && (await given.isOvertaken(vault)))
+    const chain = isCurrent ? given : await Chain.read(vault, storeId)
     const { newest } = chain
     if (newest === undefined) {
       const because = chain.sequence === 0 ? 'there is no earlier backup' : 'the last backup is incomplete'
       return this.#make(chain, 'full', 'gap', kind === 'full' ? '' : because)
     }
-    const how = continuation(disk, chain, this.#hold)
+    const found = continuation(disk, chain, this.#hold)
+    const store = { revision: this.#hold.revision, hasDiverged: found === 'diverged' }
+    this.#parent = this.#writer.resumeAfter(chain, store, vault.where)
+    const how = this.#parent === undefined ? found : 'diverged'
+    if (how !== 'diverged') this.#writer.note(newest)
     if (how === 'diverged') this.#divergence = await findDivergence(disk, this.#hold, chain.manifests, this.#startedAt)
     else this.#lag = await findLag(disk, this.#hold, newest)
     const isIdle = kind === 'archive' && how === 'follows' && !this.#hasNewLog(newest)
@@ -146,6 +159,8 @@ class Backup {
       }
       return this.#make(chain, 'full', how, lost === undefined ? '' : `${lost} is missing or damaged`)
     }
+    if (this.#parent !== undefined)
+      return this.#make(chain, 'full', 'gap', 'a copy of the store has written to the target')
     if (newest.rewriteId !== this.#hold.rewriteId)
       return this.#make(chain, 'full', 'gap', 'the store was repaired, converted or put back since the last backup')
     if (how === 'diverged')
@@ -215,9 +230,10 @@ class Backup {
     )
     const inherited = replaced.flatMap(({ pieces }) => pieces).filter((piece) => !listed.has(keyOf(piece)))
     const described = this.#describe(chain, kind, how, sequence, [...inherited, ...copied])
-    const manifest = withFirstChain(described, chain.manifests)
+    const manifest = withFirstChain({ ...described, ...chain.orderOf(described) }, chain.manifests)
     await vault.writeManifest(manifest, signal)
     chain.add(manifest)
+    this.#writer.note(manifest)
     // Delete the manifests of the replaced archives, whose pieces the new manifest now lists. Delete the newest first,
     // so that a crash leaves an unbroken chain. They are redundant, so Object Lock may hide them before their time.
     for (const archive of replaced.toReversed()) {
@@ -300,6 +316,8 @@ class Backup {
       sequence,
       kind,
       chain: kind === 'full' ? sequence : (chain.newestFull?.sequence ?? sequence),
+      writer: this.#writer.id,
+      ...(this.#parent !== undefined && { parent: this.#parent }),
       follows: how === 'follows',
       ...(this.#divergence && { divergence: this.#divergence }),
       ...(lag && { lag }),

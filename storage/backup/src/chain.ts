@@ -5,12 +5,14 @@ import type { FilesHold } from '@orbitkv/engine'
 import { batchHeader, batchHeaderBytes } from '@orbitkv/log'
 import { type Disk, readOrZeros, withFile } from '@orbitkv/runtime'
 import {
+  type BackupKind,
   fileId,
   fileName,
   isComplete,
   type LogEnd,
   type Manifest,
   manifestKey,
+  nextSequence,
   type Piece,
   rangePrefixes,
   sealedLengths,
@@ -89,6 +91,22 @@ export class Chain {
         manifests.flatMap((manifest) => manifest.pieces),
       )
     )
+  }
+
+  /** Whether the target has a manifest after this chain's. The next one that any writer adds has one of two numbers. */
+  async isOvertaken(repository: BackupRepository): Promise<boolean> {
+    const has = (kind: BackupKind): Promise<boolean> =>
+      repository.has(manifestKey(this.storeId, nextSequence(kind, this.sequence)))
+    return (await has('archive')) || has('full')
+  }
+
+  /** The fields that place the next manifest in order. */
+  orderOf({ kind, sequence, finishedAt }: Manifest): Pick<Manifest, 'chainNumber' | 'orderedFrom'> {
+    const { newest } = this
+    const isInOrder = newest === undefined ? this.sequence === 0 : newest.finishedAt <= finishedAt
+    const orderedFrom = isInOrder ? newest?.orderedFrom : sequence
+    const chainNumber = (newest?.chainNumber ?? 0) + Number(kind === 'full')
+    return { chainNumber, ...(orderedFrom !== undefined && { orderedFrom }) }
   }
 
   /** The key of the full backup's manifest, if the target no longer has it. The rest of the chain is then of no use. */

@@ -38,6 +38,10 @@ export const backupErrors = defineErrors('backup', {
     retry: 'now',
     text: 'a concurrent backup of this store to {where} finished first, as number {sequence}; nothing was changed',
   },
+  other_writer: {
+    retry: 'no',
+    text: 'a copy of this store has written backup {sequence} to {where}, and the two conflict; {outcome}; stop the copy, or give it a target of its own',
+  },
   stopped: { retry: 'later', text: 'the backup was stopped; the next one reuses what it copied' },
   source_damaged: {
     retry: 'no',

@@ -2,7 +2,7 @@
  * The golden backups in fixtures/backup-v1: a full, an incremental and an archive backup, plain and encrypted. They must
  * verify, and restore every point. `ORBIT_WRITE_GOLDEN=1` writes them, once per format version, and
  * `ORBIT_WRITE_GOLDEN=parts` writes fixtures/backup-log-v1, `ORBIT_WRITE_GOLDEN=diverged` the backups of an old copy, and
- * `ORBIT_WRITE_GOLDEN=lag` those of a newer one.
+ * `ORBIT_WRITE_GOLDEN=lag` those of a newer one. `ORBIT_WRITE_GOLDEN=writers` writes those of two writers.
  */
 
 import assert from 'node:assert/strict'
@@ -11,10 +11,12 @@ import { test } from 'node:test'
 import { Random } from '@orbitkv/base'
 import { openLogEngine } from '@orbitkv/engine-log'
 import type { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { backUp } from './backup.ts'
 import { assertSameState, Fixture, stateOf } from './fixture-suite.ts'
 import { writePart } from './log-parts.ts'
 import { pickStore, restore } from './restore.ts'
 import { verifyBackups } from './verify.ts'
+import { Writer } from './writer.ts'
 
 const goldenDirectory = new URL('../../../fixtures/backup-v1/', import.meta.url)
 const states = new URL('states.json', goldenDirectory)
@@ -135,6 +137,44 @@ async function writeChains(): Promise<void> {
   for (let count = 0; count < 3; count++) await fixture.backUp('full')
   await fixture.store.close()
   save(fixture.targetDisk, '/target', new URL('plain/', chainsDirectory))
+}
+
+const writersDirectory = new URL('../backup-v1-writers/', goldenDirectory)
+if (process.env.ORBIT_WRITE_GOLDEN === 'writers') await writeWriters()
+
+test('backups record their writers and their order, and each restores at its listed time', async () => {
+  const { vault, targetDisk, disk, clock, random } = new Fixture({ random: new Random(1) })
+  load(targetDisk, new URL('plain/', writersDirectory), '/target')
+  const manifests = await vault.manifests(await pickStore(vault, undefined))
+  const found: unknown[] = []
+  for (const { writer, parent, chainNumber, orderedFrom, finishedAt: time } of manifests) {
+    const options = { vault, disk, clock, randomUint32: () => random.uint32() }
+    const { revision } = await restore({ ...options, path: `/restored-${time}`, moment: { time } })
+    found.push([writer === manifests[0].writer, parent, chainNumber, orderedFrom, revision])
+  }
+  assert.deepEqual(found, [
+    [true, undefined, 1, undefined, 3],
+    [false, undefined, 2, undefined, 1],
+    [true, 1, 3, 20_000, 4],
+  ])
+})
+
+/** A copy whose clock is ahead backs up between two backups of the store. */
+async function writeWriters(): Promise<void> {
+  const [fixture, copy] = [new Fixture({ random: new Random(2) }), new Fixture({ random: new Random(2) })]
+  for (const one of [fixture, copy]) await one.open().then(() => one.write())
+  const { vault, disk, clock, store } = fixture
+  const options = { vault, disk, clock, kind: 'incremental', writer: new Writer(vault.randomUint32) } as const
+  await fixture.writes(2)
+  await backUp(store, options)
+  copy.clock.advance(60_000)
+  await backUp(copy.store, { vault, disk: copy.disk, clock: copy.clock, kind: 'incremental' })
+  clock.advance(1000)
+  await fixture.write()
+  await backUp(store, options)
+  await copy.store.close()
+  await fixture.store.close()
+  save(fixture.targetDisk, '/target', new URL('plain/', writersDirectory))
 }
 
 async function writeLag(): Promise<void> {

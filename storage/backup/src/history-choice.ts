@@ -10,7 +10,7 @@ import { backupErrors } from './errors.ts'
 import type { StoreListing } from './listing.ts'
 import { type Divergence, isComplete, type Lag, type Manifest, sequenceOf } from './manifest.ts'
 import { retryMisses } from './miss.ts'
-import { type Moment, planRestore } from './plan.ts'
+import { holds, type Moment, planRestore } from './plan.ts'
 
 /** The last manifest of one history, and the full backup that starts the next. */
 export interface HistoryChange extends Divergence {
@@ -95,7 +95,15 @@ export function lastSequenceFor(listing: StoreListing, moment: Moment): number {
   let sequenceMax = Number.POSITIVE_INFINITY
   if (moment === undefined) return sequenceMax
   if ('revision' in moment) return moment.sequenceMax ?? sequenceMax
+  if (moment.sequencesMax?.[listing.storeId] !== undefined) return moment.sequencesMax[listing.storeId]
   for (const { time, sharedUntil, last, next, liveUntil } of historyChanges(listing, moment.time)) {
+    if (next.sequence > sequenceMax) continue
+    // The store was live throughout, so no time means the backups of the copy that came between.
+    if (next.parent !== undefined && holds(next.oldest, moment)) break
+    if (next.parent !== undefined) {
+      sequenceMax = next.parent
+      continue
+    }
     // A list names a backup by the time at which it finished.
     if (moment.time === next.finishedAt || (moment.time >= time && moment.time !== last.finishedAt)) break
     if ((moment.putBackAt ?? 0) > liveUntil && canPlan(listing, sequenceMax, moment)) break
@@ -156,10 +164,82 @@ export function momentOfTime(listings: readonly StoreListing[], time: number): M
   const hasLag = listings.some((one) => lagsAround(one, time).length > 0)
   // The shards are backed up in order, so the time of the first one names the backup of all.
   const moment = hasLag ? { time, isListed: finishedFrom(listings[0], time)[0]?.finishedAt === time } : { time }
-  if (pending.length === 0) return moment
+  const ahead = momentOfListedSet(listings, time)
+  if (ahead !== undefined || pending.length === 0) return ahead ?? moment
   const earlier = changesSince(Math.min(...pending.map(({ liveUntil }) => liveUntil)))
   const times = earlier.filter((change) => isAbandoning(change) && change.time <= time).map((change) => change.time)
   return times.length === 0 ? moment : { ...moment, putBackAt: Math.max(...times) }
+}
+
+/** The newest backup that a list shows with this time. It searches each run of backups whose times are in order. */
+function listedAt(listing: StoreListing, time: number): Manifest | undefined {
+  const { keys } = listing
+  for (let end = keys.length - 1; end >= 0; ) {
+    const from = listing.at(end)?.orderedFrom ?? 0
+    const start = keys.findIndex((key) => sequenceOf(key) >= from)
+    for (const chain of chainsOf(listing, end)) {
+      const first = Math.max(start, chain.start)
+      if (first > start && (listing.at(first)?.finishedAt ?? 0) > time) continue
+      const isWithin = (listing.at(first)?.finishedAt ?? 0) <= time && time <= (listing.at(chain.end)?.finishedAt ?? 0)
+      const within = isWithin ? listing.select(keys.slice(first, chain.end + 1)).manifests : []
+      const found = within.findLast(({ finishedAt }) => finishedAt === time)
+      if (found !== undefined) return found
+      break
+    }
+    end = Math.min(start, end) - 1
+  }
+  return undefined
+}
+
+/** Whether the time of a backup cannot be compared with those of the store's writes, because a clock was wrong. */
+function isMistimed(listing: StoreListing, { sequence, end, finishedAt }: Manifest): boolean {
+  return end.time > finishedAt || (listing.at(listing.keys.length - 1)?.orderedFrom ?? 0) > sequence
+}
+
+/**
+ * The restore point of the backup that a list shows with this time, whatever the clocks were. Undefined if there is none, or if the
+ * next backup shows that the time is right, and so may add the writes that were made while this one ran.
+ */
+export function momentOfListed(listing: StoreListing, time: number, where: string): Moment {
+  const listed = listedAt(listing, time)
+  if (listed === undefined) return undefined
+  const next = listing.at(listing.keys.findIndex((key) => sequenceOf(key) === listed.sequence) + 1)
+  const isContinued = next?.follows && next.lag?.until !== (listed.currentAt ?? -1) && !isMistimed(listing, listed)
+  return isContinued ? undefined : momentOfBackup(listing, listed.sequence, where)
+}
+
+/** The same for the shards of a directory, whose first names the backup of all. Undefined unless a clock was wrong. */
+function momentOfListedSet(listings: readonly StoreListing[], time: number): Moment {
+  const first = listedAt(listings[0], time)
+  if (first === undefined) return undefined
+  const backups = listings.map((one, index) => (index === 0 ? first : nearestBackup(one, first)))
+  if (!backups.some((one, index) => one !== undefined && isMistimed(listings[index], one))) return undefined
+  const named = backups.filter((one) => one !== undefined)
+  const sequencesMax = Object.fromEntries(named.map(({ storeId, sequence }) => [storeId, sequence]))
+  return { time: Math.max(time, ...named.map(({ end }) => end.time)), sequencesMax }
+}
+
+/** Another shard's backup of the same round, which began at about the same time by the same clock. */
+function nearestBackup(listing: StoreListing, first: Manifest): Manifest | undefined {
+  const distance = ({ startedAt }: Manifest): number =>
+    Math.min(Math.abs(startedAt - first.startedAt), Math.abs(startedAt - first.finishedAt))
+  const isInOrder = listing.at(listing.keys.length - 1)?.orderedFrom === undefined
+  const candidates = isInOrder ? finishedFrom(listing, first.startedAt) : listing.all().manifests
+  return candidates.filter((one) => isComplete(one) === isComplete(first)).sort((a, b) => distance(a) - distance(b))[0]
+}
+
+/** Says so if a restore to this time leaves out writes of a backup that had finished by then. */
+export function describeAhead(listing: StoreListing, time: number): string[] {
+  const { start = 0, end = -1 } = chainsSince(listing, time).at(-1) ?? {}
+  const finished = listing
+    .select(listing.keys.slice(start, end + 1))
+    .manifests.findLast((one) => one.finishedAt <= time)
+  if (finished === undefined || finished.end.time <= time) return []
+  const seconds = Math.ceil((finished.end.time - finished.finishedAt) / 1000)
+  return [
+    `the store's time was ${seconds} s ahead of the clock, so this state lacks writes of backup ${finished.sequence}, which had finished by then; ` +
+      `to get those, restore the state at ${new Date(finished.finishedAt).toISOString()}`,
+  ]
 }
 
 /** The restore point of the backup with this number. Throws `backup.no_such_backup`, or the read error of its manifest. */
@@ -204,13 +284,17 @@ export async function describeAbandoned(listing: StoreListing): Promise<string[]
   // If the copy was compacted after its first write, `sharedUntil` is too late to show the loss.
   const lacksWrites = (change: HistoryChange): boolean =>
     isAbandoning(change) || change.next.end.revision < change.last.end.revision
-  return (await changesAfter(listing, 0, warnedChainsMax))
-    .filter(lacksWrites)
-    .map(
-      ({ last, next }) =>
-        `backup ${next.sequence} was made of an older copy of the store, and lacks writes that backup ${last.sequence} has; ` +
-        `to get those, restore the state at ${new Date(last.finishedAt).toISOString()}`,
-    )
+  const changes = await changesAfter(listing, 0, warnedChainsMax)
+  const isUndone = ({ next: { sequence } }: HistoryChange): boolean =>
+    changes.some(({ next }) => (next.parent ?? Infinity) < sequence && sequence < next.sequence)
+  return changes.flatMap((change) => {
+    const { last, next } = change
+    const remedy = `to get those, restore the state at ${new Date(last.finishedAt).toISOString()}`
+    if (isUndone(change) || (next.parent === undefined && !lacksWrites(change))) return []
+    return next.parent === undefined
+      ? `backup ${next.sequence} was made of an older copy of the store, and lacks writes that backup ${last.sequence} has; ${remedy}`
+      : `backup ${last.sequence} was made of a copy that ran beside the store, whose writes are left out; to get those, restore that backup`
+  })
 }
 
 function isAbandoning({ last, sharedUntil }: HistoryChange): boolean {

@@ -1,13 +1,15 @@
 /** Backup and restore of stores, with their settings and errors. */
 
+export { findHeir } from './ancestry.ts'
 export { type BackupOptions, type BackupReport, type BackupSource, backUp } from './backup.ts'
 export { Chain, findLostPiece } from './chain.ts'
 export { CheckPace } from './check-pace.ts'
 export { parseKey } from './cipher.ts'
+export { withCompleteBackup } from './complete.ts'
 export { type BackupConfig, backupConfig } from './config.ts'
 export { divergenceOf } from './divergence.ts'
 export { backupErrors } from './errors.ts'
-export { momentOfTime } from './history-choice.ts'
+export { describeAhead, momentOfTime } from './history-choice.ts'
 export { StoreListing } from './listing.ts'
 export { historyOf, type LogPart, parsePart, partsAfter, writePart } from './log-parts.ts'
 export {

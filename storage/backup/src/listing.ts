@@ -16,14 +16,14 @@ export class StoreListing {
   keys: readonly string[] = []
   parts: readonly LogPart[] = []
   readonly #repository: BackupRepository
-  readonly #storeId: string
+  readonly storeId: string
   readonly #manifests = new Map<string, Manifest>()
   readonly #unreadable = new Map<string, Unreadable>()
   #sequenceMax = Number.POSITIVE_INFINITY
 
   private constructor(repository: BackupRepository, storeId: string) {
     this.#repository = repository
-    this.#storeId = storeId
+    this.storeId = storeId
   }
 
   /** With `moment`, it leaves out the manifests of the histories that began after that restore point. */
@@ -66,7 +66,7 @@ export class StoreListing {
 
   /** The index of the full backup that starts a manifest's chain, or -1 if either is lost. */
   chainStart(index: number): number {
-    return this.keys.indexOf(manifestKey(this.#storeId, this.at(index)?.chain ?? 0))
+    return this.keys.indexOf(manifestKey(this.storeId, this.at(index)?.chain ?? 0))
   }
 
   /** The archive before the newest backup may have been made beside it, and reach further. */
@@ -102,15 +102,15 @@ export class StoreListing {
   }
 
   async #list(): Promise<void> {
-    this.#setKeys(await this.#repository.manifestKeys(this.#storeId))
-    this.parts = await this.#repository.parts(this.#storeId)
+    this.#setKeys(await this.#repository.manifestKeys(this.storeId))
+    this.parts = await this.#repository.parts(this.storeId)
   }
 
   async #load(keys: readonly string[]): Promise<void> {
-    const { manifests, unreadable } = await this.#repository.history(this.#storeId, keys)
+    const { manifests, unreadable } = await this.#repository.history(this.storeId, keys)
     // A running server may have pruned a manifest since the listing, or replaced it with a newer one.
     if (unreadable.length > 0) await this.#list()
-    for (const manifest of manifests) this.#manifests.set(manifestKey(this.#storeId, manifest.sequence), manifest)
+    for (const manifest of manifests) this.#manifests.set(manifestKey(this.storeId, manifest.sequence), manifest)
     for (const one of unreadable) this.#unreadable.set(one.key, one)
   }
 }

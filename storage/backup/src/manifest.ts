@@ -80,6 +80,14 @@ export interface Manifest {
   readonly kind: BackupKind
   /** The sequence number of the full backup that starts its chain. */
   readonly chain: number
+  /** The id of the server process or the call that made it. Release 0.9.0 and earlier omit it, and the next three. */
+  readonly writer?: string | undefined
+  /** In a full backup that follows those of another writer: the last manifest of its own, whose history it resumes. */
+  readonly parent?: number | undefined
+  /** How many chains the store has started, up to this one. */
+  readonly chainNumber?: number | undefined
+  /** The manifest since which `finishedAt` has not fallen. Absent if it never has. */
+  readonly orderedFrom?: number | undefined
   /** Whether its log continues the previous manifest's without a gap. */
   readonly follows: boolean
   /** In a full backup whose log contradicts the previous manifest. Release 0.8.0 and earlier omit it. */
@@ -172,10 +180,11 @@ export function problemOf(value: unknown, key: string): string | undefined {
 }
 
 /** These numbers decide which history a restore takes. */
-function hasValidHistory({ currentAt = 0, firstChain = 0, divergence, lag }: Manifest): boolean {
+function hasValidHistory(manifest: Manifest): boolean {
+  const { currentAt = 0, firstChain = 0, parent = 0, chainNumber = 0, orderedFrom = 0, divergence, lag } = manifest
   const ofDivergence = divergence === undefined ? [] : [divergence?.time, divergence?.sharedUntil]
   const ofLag = lag === undefined ? [] : [lag?.from, lag?.until]
-  return [currentAt, firstChain, ...ofDivergence, ...ofLag].every(Number.isFinite)
+  return [currentAt, firstChain, parent, chainNumber, orderedFrom, ...ofDivergence, ...ofLag].every(Number.isFinite)
 }
 
 function isCount(value: unknown): boolean {

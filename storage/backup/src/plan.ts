@@ -29,11 +29,17 @@ import { ReadResults } from './read-results.ts'
 /**
  * A restore point: a revision, a time in Unix milliseconds, or undefined for the newest state. `sequenceMax` is the last
  * manifest of the history whose revision is meant, and `putBackAt` is when another shard was live as an old copy.
- * `isListed` says whether a backup of the first shard finished at that time (history-choice.ts).
+ * `isListed` says whether a backup of the first shard finished at that time, and `sequencesMax` names that backup of each
+ * store if a clock was wrong (history-choice.ts).
  */
 export type Moment =
   | { readonly revision: number; readonly sequenceMax?: number }
-  | { readonly time: number; readonly putBackAt?: number; readonly isListed?: boolean }
+  | {
+      readonly time: number
+      readonly putBackAt?: number
+      readonly isListed?: boolean
+      readonly sequencesMax?: Readonly<Record<string, number>>
+    }
   | undefined
 
 export interface PlannedFile {

@@ -35,6 +35,8 @@ export interface PruneOptions {
   readonly keepMs: number
   /** The start of that period in Unix milliseconds, if other shards need an earlier one than `keepMs` gives. */
   readonly keepFrom?: number | undefined
+  /** How many of the newest chains stay, whatever their times. It counts only those that record their number. */
+  readonly chainsMin?: number
   readonly signal?: AbortSignal
 }
 
@@ -54,7 +56,8 @@ export async function pruneBackups(options: PruneOptions): Promise<PruneReport> 
   const { manifests, unreadable, parts = [], unread } = await readEnds(vault, storeId, keepFrom, chainsSearched)
   const newer = unreadable.find(({ error }) => hasCode(error, 'backup.newer_format'))
   if (newer !== undefined) throw newer.error
-  const oldestWanted = firstKept(manifests, await anchorsOf(vault, manifests, keepFrom))
+  const candidates = inOrderExpired(manifests, keepFrom, clock.now(), options.chainsMin)
+  const oldestWanted = firstKept(manifests, await anchorsOf(vault, candidates, keepFrom))
   const all = [...manifests.map(({ sequence }) => sequence), ...unreadable.map(({ key }) => sequenceOf(key)), ...unread]
   all.sort((a, b) => a - b)
   const isStopped = (): boolean => signal?.aborted === true
@@ -171,6 +174,19 @@ export async function anchorsOf(
   for (const full of expired)
     if ((await findLostPiece(vault, full.storeId, full.pieces)) === undefined) anchors.push(full)
   return anchors
+}
+
+/**
+ * The manifests that the order of the backups allows to have expired. One that follows a backup within the retention period took
+ * its time from a clock that was behind. A time in the future came from one that was ahead, and holds nothing back.
+ */
+function inOrderExpired(manifests: readonly Manifest[], keepFrom: number, now: number, chainsMin = 0): Manifest[] {
+  const young = manifests.find(({ finishedAt }) => keepFrom < finishedAt && finishedAt <= now)?.sequence ?? Infinity
+  const newest = manifests.at(-1)?.chainNumber ?? 0
+  // The count starts again after a chain that could not be read.
+  const isCounted = ({ chainNumber = 0 }: Manifest): boolean =>
+    chainNumber > 0 && chainNumber <= newest && newest - chainNumber + 1 < chainsMin
+  return manifests.filter((one) => one.sequence < young && !isCounted(one))
 }
 
 /** The sequence number of the oldest full backup to keep, or 0 to keep everything. */

@@ -51,6 +51,7 @@ export interface BackupRepositoryOptions {
 
 export class BackupRepository {
   readonly objects: ObjectStore
+  readonly randomUint32: RandomUint32
   readonly #reads: Pick<ObjectStore, 'get' | 'list'>
   readonly #clock: Clock
   readonly #cipher: Cipher | undefined
@@ -58,6 +59,7 @@ export class BackupRepository {
 
   constructor({ objects, clock, randomUint32, key, isPatient, onWithheld }: BackupRepositoryOptions) {
     this.objects = objects
+    this.randomUint32 = randomUint32
     this.#reads = isPatient ? waitingOutFailures(objects, { clock, randomUint32 }) : objects
     this.#clock = clock
     this.#onWithheld = onWithheld

@@ -12,9 +12,11 @@ import { type CommittedBatch, historyRevisionStep, shardsFileName, updateSetting
 import { decodeSegment, entriesOf, manifestName, restoreStore } from '@orbitkv/log'
 import { type Clock, type Disk, makeDurableDirectory, type RandomUint32, writeFileSynced } from '@orbitkv/runtime'
 import { createRestoredCatalog } from '@orbitkv/tiering'
+import { findHeir } from './ancestry.ts'
+import { withCompleteBackup } from './complete.ts'
 import { appendParts, download } from './download.ts'
 import { backupErrors } from './errors.ts'
-import { describeAbandoned, momentOfBackup, momentOfRevision } from './history-choice.ts'
+import { describeAbandoned, describeAhead, momentOfBackup, momentOfListed, momentOfRevision } from './history-choice.ts'
 import { StoreListing } from './listing.ts'
 import { retryMisses } from './miss.ts'
 import { type Moment, planRestore, type RestorePlan } from './plan.ts'
@@ -73,14 +75,20 @@ export interface StagedRestore {
 
 export async function restore(options: RestoreOptions): Promise<RestoreReport> {
   const { vault } = options
-  const storeId = await pickStore(vault, options.storeId)
+  const stores = await vault.stores()
+  const sets = stores.map((id) => ({ id, members: [{ shard: 0, storeId: id, vault }] }))
+  const storeId = chooseId(stores, options.storeId ?? (await findHeir(sets, options)), vault.where)
   const listing = await StoreListing.read(vault, storeId)
   const moment = await resolveMoment(listing, options)
   await listing.limitTo(moment)
-  const plan = await retryMisses(() => planRestore(listing.newest(), moment, vault.where))
-  const report = await (await stageRestore(plan, { ...options, moment })).finish()
-  await restoreSettings(options.disk, options.path, plan)
-  return report
+  try {
+    const plan = await retryMisses(() => planRestore(listing.newest(), moment, vault.where))
+    const report = await (await stageRestore(plan, { ...options, moment })).finish()
+    await restoreSettings(options.disk, options.path, plan)
+    return report
+  } catch (error) {
+    throw moment === undefined ? await withCompleteBackup(error, [{ vault, storeId }]) : error
+  }
 }
 
 /** Turns what a user has asked for into a restore point in one of the store's histories. */
@@ -90,8 +98,12 @@ export async function resolveMoment(
 ): Promise<Moment> {
   if (sequence !== undefined) return retryMisses(() => momentOfBackup(listing, sequence, vault.where))
   if (moment !== undefined && 'revision' in moment) return momentOfRevision(listing, moment.revision)
-  if (moment === undefined && onWarning !== undefined)
-    for (const warning of await describeAbandoned(listing)) onWarning(warning)
+  // The time of a set of stores is resolved already.
+  if (moment?.isListed !== undefined || moment?.sequencesMax !== undefined) return moment
+  const named = moment && (await retryMisses(() => momentOfListed(listing, moment.time, vault.where)))
+  if (named !== undefined || onWarning === undefined) return named ?? moment
+  const warnings = moment ? retryMisses(() => describeAhead(listing, moment.time)) : describeAbandoned(listing)
+  for (const warning of await warnings) onWarning(warning)
   return moment
 }
 
@@ -132,6 +144,7 @@ export async function stageRestore(first: RestorePlan, options: RestoreOptions):
         storeId: plan.storeId,
         contents: plan.base.contents,
         revisionNext,
+        revisionSeen: first.revisionSeen,
         revisionMax,
         timeMax: limit.time,
       })

@@ -15,9 +15,10 @@ import type { Chain } from './chain.ts'
 import { CheckPace } from './check-pace.ts'
 import type { BackupConfig } from './config.ts'
 import { backupErrors } from './errors.ts'
-import type { BackupKind } from './manifest.ts'
+import type { BackupKind, Manifest } from './manifest.ts'
 import { type PruneReport, pruneBackups } from './prune.ts'
 import type { BackupRepository } from './repository.ts'
+import { Writer } from './writer.ts'
 
 /** The fraction of the archive interval that one archive may take. */
 const archiveShare = 0.5
@@ -40,6 +41,7 @@ export type ScheduleEvent =
   | { readonly kind: 'made'; readonly report: BackupReport }
   | ({ readonly kind: 'pruned' } & Omit<PruneReport, 'backupsKept'>)
   | { readonly kind: 'failed'; readonly error: Error }
+  | { readonly kind: 'rival'; readonly error: Error }
 
 export interface ScheduleOptions {
   readonly source: ScheduleSource
@@ -48,6 +50,8 @@ export interface ScheduleOptions {
   readonly clock: Clock
   readonly config: BackupConfig
   readonly settings?: BackupOptions['settings']
+  /** Whether no cluster checks the store's clock, and keeps its copies from running beside it. The schedule then guards against both. */
+  readonly isStandalone?: boolean
   readonly tell: (event: ScheduleEvent) => void
   /** Told when the store's own log archive has to wait for a backup, and when it has caught up. */
   readonly onWaiting?: (isWaiting: boolean) => void
@@ -79,6 +83,9 @@ export class BackupSchedule {
   #copyBegunAt = 0
   #copiedAt: number
   readonly #checks: CheckPace
+  readonly #writer: Writer
+  /** When another writer was last found, by the monotonic clock. */
+  #rivalAtMs = Number.NEGATIVE_INFINITY
   /** The full backups whose chains have lost an object, since the last check that passed. */
   readonly #brokenChains = new Set<number | undefined>()
   /** The error message of the last attempt, or empty if it succeeded. */
@@ -93,6 +100,13 @@ export class BackupSchedule {
     this.#options = options
     this.#copiedAt = options.clock.now()
     this.#checks = new CheckPace(options.vault, cyclesPerCheck)
+    const { clock, config, tell, vault } = options
+    const onRival = (error: Error): void => {
+      if (!this.hasRival) tell({ kind: 'rival', error })
+      this.#rivalAtMs = clock.monotonic()
+    }
+    // Even an idle server writes an incremental backup in each interval.
+    this.#writer = new Writer(vault.randomUint32, { clock, silenceMs: 2 * config.incrementalEvery, onRival })
   }
 
   /** Starts the schedule. The first cycle runs immediately. */
@@ -125,6 +139,12 @@ export class BackupSchedule {
   /** When the log was last copied or found up to date, in Unix milliseconds. */
   get copiedAt(): number {
     return this.#copiedAt
+  }
+
+  /** Whether a copy of the store has written to the target within `fullEvery`. */
+  get hasRival(): boolean {
+    const { clock, config } = this.#options
+    return clock.monotonic() - this.#rivalAtMs < config.fullEvery
   }
 
   /** Whether the latest archive and the latest backup both succeeded. Undefined until the first attempt has ended. */
@@ -222,9 +242,10 @@ export class BackupSchedule {
   }
 
   get #common(): Omit<BackupOptions, 'kind'> {
-    const { vault, disk, clock, config, settings } = this.#options
+    const { vault, disk, clock, config, settings, isStandalone } = this.#options
+    const writing = { writer: this.#writer, watchesTarget: isStandalone }
     const pace = { bytesPerSecond: config.bytesPerSecond, archiveMsMax: this.#archiveMsMax }
-    return { vault, disk, clock, settings, ...pace, signal: this.#stop.signal, isScheduled: true }
+    return { vault, disk, clock, settings, ...pace, ...writing, signal: this.#stop.signal, isScheduled: true }
   }
 
   /**
@@ -258,10 +279,11 @@ export class BackupSchedule {
     const { clock, config } = this.#options
     if (this.#chain === undefined) return undefined
     const { newestFull, newestComplete } = this.#chain
-    const now = clock.now()
-    if (newestFull === undefined || now - newestFull.startedAt >= config.fullEvery) return 'full'
+    // A backup whose clock was ahead must not hold up the next until that time has come.
+    const ageOf = ({ startedAt }: Manifest): number => Math.abs(clock.now() - startedAt)
+    if (newestFull === undefined || ageOf(newestFull) >= config.fullEvery) return 'full'
     if (this.#brokenChains.has(newestFull.sequence)) return 'full'
-    if (newestComplete === undefined || now - newestComplete.startedAt >= config.incrementalEvery) return 'incremental'
+    if (newestComplete === undefined || ageOf(newestComplete) >= config.incrementalEvery) return 'incremental'
     return undefined
   }
 
@@ -270,7 +292,9 @@ export class BackupSchedule {
     const { signal } = this.#stop
     try {
       const keepFrom = await this.#options.keepFrom?.()
-      const report = await pruneBackups({ vault, clock, storeId, keepMs: config.keep, keepFrom, signal })
+      // The clock may have jumped ahead, so the retention period must also have passed by the count of full backups.
+      const chainsMin = this.#options.isStandalone ? Math.floor(config.keep / config.fullEvery) : 0
+      const report = await pruneBackups({ vault, clock, storeId, keepMs: config.keep, keepFrom, chainsMin, signal })
       if (report.backupsRemoved + report.piecesRemoved > 0 || 'backupsRetained' in report)
         tell({ kind: 'pruned', ...report })
     } catch (error) {

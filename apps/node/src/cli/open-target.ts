@@ -224,7 +224,9 @@ export async function openFolder(
   purpose: Purpose,
   location: Pick<StoreLocation, 'directory'> = { directory: '' },
 ): Promise<Store> {
-  const options = await folderOptions(context.config, location)
+  const { backend, ...others } = await folderOptions(context.config, location)
+  // A backup restores to the backend that it was made on.
+  const options = backend === undefined || context.args.command.name === 'restore' ? others : { ...others, backend }
   if (purpose === 'create') (await import('../directory/creation.ts')).assertMayCreate(context.config)
   // Imported lazily: a command that talks to a server starts in half the time without the storage engines.
   const { open, openConfig } = await import('orbitkv')

@@ -40,7 +40,7 @@ export async function restore(context: Context): Promise<number> {
   const onLoss = (loss: Loss): number => losses.push(loss)
   const warnings: string[] = []
   const onWarning = (warning: string): number => warnings.push(warning)
-  const stores = await pickSet(repository, args.text('store'))
+  const stores = await pickSet(repository, args.text('store'), { moment, sequence })
     .then((set) =>
       restoreSet({
         repository,

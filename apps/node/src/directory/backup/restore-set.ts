@@ -5,7 +5,7 @@
  */
 
 import { rm } from 'node:fs/promises'
-import { type RestoreReport, releaseDirectory } from '@orbitkv/backup'
+import { type RestoreReport, releaseDirectory, withCompleteBackup } from '@orbitkv/backup'
 import { type Loss, type RestoreSource, resolveSetMoment, restoreDirectory } from '@orbitkv/restore'
 import { SlotMap } from '@orbitkv/routing'
 import { type Clock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
@@ -32,7 +32,15 @@ export async function restoreSet(options: RestoreSetOptions): Promise<RestoredSt
   const remove = (directory: string): Promise<void> => rm(directory, { recursive: true, force: true })
   const machine = { disk, clock, randomUint32: realRandomUint32, remove }
   const moment = await resolveSetMoment(options, options.sequence, (warning) => options.onWarning?.(warning))
-  const { stores, losses, warnings, slots } = await restoreDirectory({ ...options, moment, machine })
+  const { stores, losses, warnings, slots } = await restoreDirectory({ ...options, moment, machine }).catch(
+    async (error: unknown) => {
+      const members = options.set.members.map(({ directory, storeId }) => ({
+        vault: options.repository.at(directory),
+        storeId,
+      }))
+      throw moment === undefined ? await withCompleteBackup(error, members) : error
+    },
+  )
   for (const loss of losses) options.onLoss?.(loss)
   for (const warning of warnings) options.onWarning?.(warning)
   if (slots === undefined) return stores

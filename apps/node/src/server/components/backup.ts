@@ -29,6 +29,7 @@ import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { jobs } from '../jobs.ts'
 import { warnOfOtherBackups } from '../monitoring/other-backups.ts'
+import { nodeWarnings } from '../monitoring/warnings.ts'
 
 const lastArchiveMsMin = 5000
 const keyReplaced =
@@ -45,6 +46,12 @@ export async function start(worker: WorkerContext): Promise<Component> {
   if (config.get('backup.key_file') !== '') await watchKey(worker, repository)
   /** The latest service of each shard that this worker has led. */
   const services = new Map<number, BackupService>()
+  const text = 'a copy of this store has written to its backup target; stop that copy, and see the log'
+  worker
+    .shared(nodeWarnings)
+    .sources.push(async () =>
+      [...services.values()].some(({ schedule }) => schedule.hasRival) ? [{ kind: 'other-writer', text }] : [],
+    )
   const startService = (shard: Shard): BackupService => {
     const directory = directoryOf(worker, shard.id)
     const service = new BackupService(shard, {

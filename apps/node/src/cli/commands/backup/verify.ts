@@ -22,7 +22,7 @@ import { byteProgress } from '../../terminal/progress.ts'
 export async function verify(context: Context, repository: Repository): Promise<number> {
   const { output, json, args } = context
   const target = repository.where
-  const set = await pickSet(repository, args.text('store'))
+  const set = await pickSet(repository, args.text('store'), {})
   // Shards archive their logs at different moments, so the newest transactions of a running server are incomplete.
   const lagMs = 2 * scheduleConfig(context.config).archiveEvery
   const startProgress = (where: string) => byteProgress(context, `checking ${where}`)

@@ -1,0 +1,149 @@
+/** A copy of a store that writes to the store's target, wrong clocks in a schedule, and a target that was copied while it grew. */
+
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { day, hour, minute, Random } from '@orbitkv/base'
+import { backupConfig } from './config.ts'
+import { assertSameState, Fixture, stateOf } from './fixture-suite.ts'
+import type { Moment } from './plan.ts'
+import { pruneBackups } from './prune.ts'
+import { pickStore, restore } from './restore.ts'
+import { BackupSchedule, type ScheduleEvent } from './schedule.ts'
+
+async function opened(t: TestContext): Promise<Fixture> {
+  const fixture = new Fixture({ random: new Random(1) })
+  await fixture.open()
+  t.after(() => fixture.store.close())
+  await fixture.writes(5)
+  return fixture
+}
+
+function scheduleOf({ store, disk, clock, vault: own }: Fixture, vault = own, settings = {}) {
+  const events: ScheduleEvent[] = []
+  const config = backupConfig.parse({ bytesPerSecond: 0, ...settings })
+  const tell = (event: ScheduleEvent): number => events.push(event)
+  return {
+    events,
+    schedule: new BackupSchedule({ source: store, vault, disk, clock, config, tell, isStandalone: true }),
+  }
+}
+
+async function restored(fixture: Fixture, point: { moment?: Moment; sequence?: number } = {}) {
+  const { vault, disk, clock, random } = fixture
+  const path = `/restored-${random.uint32()}`
+  const warnings: string[] = []
+  const onWarning = (warning: string): number => warnings.push(warning)
+  await restore({ vault, disk, clock, randomUint32: () => random.uint32(), path, onWarning, ...point })
+  const store = await fixture.openAt(path)
+  const state = stateOf(store)
+  await store.close()
+  return { state, warnings }
+}
+
+for (const isIdle of [false, true]) {
+  test(`${isIdle ? 'an idle' : 'a busy'} store wins its target back from a copy, which then stops`, async (t) => {
+    // Equal seeds give the two the same id and the same first writes.
+    const [live, copy] = [await opened(t), await opened(t)]
+    const { signal } = new AbortController()
+    const own = scheduleOf(live)
+    const other = scheduleOf(copy, live.vault)
+    await live.writes(5)
+    await own.schedule.request('full')
+    copy.clock.advance(minute)
+    await copy.store.put('trial', 'key')
+    await other.schedule.request('incremental')
+    live.clock.advance(2 * minute)
+    const [time, stateThen] = [live.clock.now() - 1000, live.newest.state]
+    if (!isIdle) await live.writes(5)
+    await own.schedule.archiveRest(signal)
+    assert.deepEqual([own.schedule.hasRival, own.events.filter(({ kind }) => kind === 'rival').length], [true, 1])
+
+    for (let count = 0; count < 2; count++)
+      await assert.rejects(other.schedule.archiveRest(signal), {
+        code: 'backup.other_writer',
+        message: /makes no backups/,
+      })
+    const newest = await restored(live)
+    assertSameState(newest.state, live.newest.state, 'the newest state')
+    assert.match(newest.warnings.join(), /^backup 10000 was made of a copy that ran beside the store[^;]*;[^;]*$/)
+    assertSameState((await restored(live, { moment: { time } })).state, stateThen, 'while the copy ran')
+    assert.ok((await restored(live, { sequence: 10_000 })).state.has('trial'))
+    live.clock.advance(day)
+    assert.equal(own.schedule.hasRival, false)
+    copy.clock.advance(2 * hour)
+    assert.equal((await other.schedule.request('incremental')).manifest!.kind, 'full', 'once the store is silent')
+  })
+}
+
+test('a copy that takes no write leaves the target to the store, whether it is old or current', async (t) => {
+  for (const isOld of [true, false]) {
+    const [live, copy] = [await opened(t), await opened(t)]
+    const { signal } = new AbortController()
+    const [own, other] = [scheduleOf(live), scheduleOf(copy, live.vault)]
+    if (isOld) await live.writes(5)
+    await own.schedule.request('full')
+    await other.schedule.archiveRest(signal)
+    for (let count = 0; count < 2; count++) {
+      await live.writes(5)
+      await own.schedule.archiveRest(signal)
+      await assert.rejects(other.schedule.archiveRest(signal), { code: 'backup.other_writer' })
+    }
+    assert.deepEqual([own.schedule.hasRival, other.schedule.hasRival], [isOld, true])
+    assertSameState((await restored(live)).state, live.newest.state, 'the newest state')
+  }
+})
+
+test('a schedule whose clock jumps ahead by a year prunes by the count of its full backups', async (t) => {
+  const fixture = await opened(t)
+  const { schedule } = scheduleOf(fixture, fixture.vault, { fullEvery: hour, keep: 4 * hour })
+  for (const stepMs of [0, hour, hour, hour, 365 * day]) {
+    fixture.clock.stepWall(stepMs)
+    await schedule.request('full')
+  }
+  const kept = await fixture.vault.manifests(await pickStore(fixture.vault, undefined))
+  assert.deepEqual(
+    kept.map(({ chainNumber }) => chainNumber),
+    [2, 3, 4, 5],
+  )
+})
+
+test('a backup whose clock was behind expires no earlier one', async (t) => {
+  const fixture = await opened(t)
+  const { vault, clock } = fixture
+  const { storeId } = (await fixture.backUp('full')).manifest!
+  clock.stepWall(-365 * day)
+  await fixture.backUp('full')
+  clock.stepWall(365 * day + hour)
+  assert.equal((await pruneBackups({ vault, clock, storeId, keepMs: day })).backupsRemoved, 0)
+  assert.equal((await pruneBackups({ vault, clock, storeId, keepMs: minute })).backupsRemoved, 1)
+})
+
+test('a restore to a time says so if the time of the store was ahead', async (t) => {
+  const fixture = await opened(t)
+  await fixture.backUp('full')
+  fixture.clock.stepWall(hour)
+  await fixture.write()
+  fixture.clock.stepWall(minute - hour)
+  const { finishedAt } = (await fixture.backUp('incremental')).manifest!
+  const listed = await restored(fixture, { moment: { time: finishedAt } })
+  assertSameState(listed.state, fixture.newest.state, 'the listed time')
+  assert.deepEqual(listed.warnings, [])
+  const { warnings } = await restored(fixture, { moment: { time: finishedAt + 1 } })
+  assert.match(warnings.join(), /ahead of the clock, so this state lacks writes of backup 10000/)
+})
+
+test('the error of an incomplete backup names the newest complete one, which restores', async (t) => {
+  const fixture = await opened(t)
+  const { vault } = fixture
+  await fixture.backUp('full')
+  await fixture.writes(3)
+  await fixture.backUp('archive')
+  const { state } = fixture.newest
+  for (let count = 0; count < 2; count++) {
+    await fixture.writes(3)
+    const { storeId, pieces } = (await fixture.backUp('archive')).manifest!
+    await vault.objects.delete(vault.pieceKey(storeId, pieces[0]))
+  }
+  await assert.rejects(restored(fixture), { code: 'objects.not_found', message: /complete backup is 2, .* --backup 2/ })
+  assertSameState((await restored(fixture, { sequence: 2 })).state, state, 'backup 2')
+})
