@@ -24,7 +24,7 @@ for (const workers of [1, 2]) {
     skip: noPromtool,
   }, async (t) => {
     const { redis, info, metrics } = await serve(t, [`--workers=${workers}`])
-    const isFiring = async (): Promise<boolean> => firingAlerts(await metrics()).includes('OrbitMaxmemoryHigh')
+    const isFiring = async (): Promise<boolean> => firingAlerts(await metrics()).includes('OrbitMemoryHigh/maxmemory')
     assert.equal(await info('used_memory').then(Number).then(Boolean), true)
     await redis.config('SET', 'maxmemory', 4 * MiB)
     assert.deepEqual([await info('used_memory'), await isFiring()], ['0', false])

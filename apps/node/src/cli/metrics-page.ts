@@ -21,6 +21,7 @@ const labels: Readonly<Record<string, RegExp>> = {
   error: /orbit_errors/,
   follower: /replication_lag/,
   kind: /node_problem|node_warning|gc_pause/,
+  listener: /listener_dropped/,
   outcome: /actor_calls|trace_spans/,
   protocol: /client_connections/,
   reason: /clients_dropped/,

@@ -18,7 +18,7 @@ export const alertSettings = {
     why: 'write latency above which OrbitWriteLatencyHigh fires',
   }),
   read_latency_p95: duration({ ...latency, default: 10, why: 'read latency above which OrbitReadLatencyHigh fires' }),
-  memory_usage: percent('80%', 'memory use above which OrbitMemoryHigh and OrbitMaxmemoryHigh fire'),
+  memory_usage: percent('80%', 'use of memory or of maxmemory above which OrbitMemoryHigh fires'),
   disk_usage: percent('85%', 'use of the disk or the quota above which OrbitDiskHigh or OrbitQuotaHigh fires'),
   error_rate: percent('0.1%', 'share of failed requests above which OrbitErrorRateHigh fires'),
   replication_lag: duration({

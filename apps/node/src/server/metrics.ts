@@ -59,8 +59,11 @@ export async function startNodeMetrics(options: NodeMetricsOptions): Promise<Met
 }
 
 export function turnedAwayFamily(countByListener: Readonly<Record<string, number>>): Family {
-  const help = 'Connections that a listener has closed at once because it was full.'
-  return counter('orbit_listener_dropped_total', help, samplesBy('listener', countByListener))
+  return counter(
+    'orbit_listener_dropped_total',
+    'Connections that a listener has closed at once because it was full.',
+    samplesBy('listener', countByListener),
+  )
 }
 
 export function machineResources(folder: string | undefined): MachineResources {

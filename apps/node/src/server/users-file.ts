@@ -41,10 +41,10 @@ export function usersFile(path: string, { directory, marks }: UsersFileOptions):
   let newestText = ''
   const withComment = (text: string): string => {
     if (!openDefaultLine.test(text) || isSavedOpen(text)) return text
-    const before = peek(file) ?? ''
+    const before = peekAt(path) ?? ''
     return openDefaultLine.test(before) && !isSavedOpen(before) ? text : savedOpenComment + text
   }
-  const file: UsersFile = {
+  return {
     path,
     read({ isStart = false } = {}) {
       const text = readIfPresent(path)
@@ -86,7 +86,6 @@ export function usersFile(path: string, { directory, marks }: UsersFileOptions):
       mark()
     },
   }
-  return file
 }
 
 export function listsDefault(text: string): boolean {
@@ -110,6 +109,11 @@ export function peek(file: UsersFile): string | undefined {
   } catch {
     return undefined
   }
+}
+
+/** Like `peek`, but it never writes the marker. */
+export function peekAt(path: string): string | undefined {
+  return peek(usersFile(path, { directory: undefined, marks: false }))
 }
 
 export async function replaceOffLoop(path: string, text: string): Promise<void> {

@@ -115,19 +115,16 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ humanizePercentage $value }} of the requests to {{ $labels.instance }} fail"
+      # A cache that evicts is meant to be full, so only the keys that cannot be evicted count against maxmemory.
       - alert: OrbitMemoryHigh
-        expr: orbit_memory_usage_bytes / orbit_memory_total_bytes > ignoring (signal) orbit_alert_threshold{signal="memory_usage"}
+        expr: |
+          orbit_memory_usage_bytes / orbit_memory_total_bytes > ignoring (signal) orbit_alert_threshold{signal="memory_usage"}
+          or label_replace(
+            orbit_maxmemory_held_ratio > ignoring (signal) orbit_alert_threshold{signal="memory_usage"}, "kind", "maxmemory", "", "")
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} uses {{ humanizePercentage $value }} of its memory"
-      # A cache that evicts is meant to be full, so only the keys that cannot be evicted count.
-      - alert: OrbitMaxmemoryHigh
-        expr: orbit_maxmemory_held_ratio > ignoring (signal) orbit_alert_threshold{signal="memory_usage"}
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: "A store on {{ $labels.instance }} holds {{ humanizePercentage $value }} of its share of maxmemory"
+          summary: '{{ $labels.instance }} uses {{ humanizePercentage $value }} of its {{ or $labels.kind "memory" }}'
       # The second term covers nodes that have not been upgraded yet, which report only their own files.
       - alert: OrbitDiskHigh
         expr: |

@@ -18,7 +18,7 @@ import { accessOf } from '../access.ts'
 import { readUsersSeen } from '../cluster/saved-users.ts'
 import { portsOf } from '../listener.ts'
 import type { Warning } from '../monitoring/warnings.ts'
-import { peek } from '../users-file.ts'
+import { peekAt } from '../users-file.ts'
 import { clearTextFindings, type Entrance, entranceOf, openDefaultFindings, openHostRefusals } from './access.ts'
 import { type Changes, changesOf, type InForce, revocationFindings } from './changes.ts'
 import { compareWithStored, contentsRefusals } from './directory.ts'
@@ -99,7 +99,8 @@ export async function verdictOf(config: Configuration, situation: Situation): Pr
 
   const present = running ?? { config, registry: users }
   const { file, isOpenToAll } = present.registry ?? {}
-  const text = file && isOpenToAll ? await examine({ name: 'consent', file: file.path }, () => peek(file)) : undefined
+  const text =
+    file && isOpenToAll ? await examine({ name: 'consent', file: file.path }, () => peekAt(file.path)) : undefined
   // A node that restarts takes the users from its coordinator, if that has any.
   const isOpen = situation.asker === 'check' && readUsersSeen(config)?.stored ? undefined : isOpenToAll
   const entrances = (running ? portsOf(running.config, false) : ports).map((port) =>
