@@ -1,32 +1,28 @@
 /** One gRPC call on an HTTP/2 stream. */
 
-import { constants, type IncomingHttpHeaders, type OutgoingHttpHeaders, type ServerHttp2Stream } from 'node:http2'
-import type { Clock } from '@orbitkv/runtime'
+import { type Fields, http2Codes } from './call-stream.ts'
 import { FrameReader, frame, frameParts } from './framing.ts'
 import type { Message } from './message.ts'
 import type { Route } from './route.ts'
-import { type Origin, ServerCall } from './server-call.ts'
+import { ServerCall } from './server-call.ts'
 import { GrpcError, status, toGrpcError } from './status.ts'
 
 const responseHeaders = { ':status': 200, 'content-type': 'application/grpc' }
-const withTrailers = { waitForTrailers: true, sendDate: false }
 const success = { 'grpc-status': '0' }
 const acceptedEncodings = ['identity', 'gzip']
 const errorTextLengthMax = 1024
 /** Messages sent in one task share a write, until they have this many bytes. */
 const batchBytesMax = 64 * 1024
 
+type UnaryRoute = Route & { kind: 'unary' }
+
 export class GrpcCall extends ServerCall {
-  readonly #stream: ServerHttp2Stream
+  /** Set for a unary call, whose request is read as it arrives. */
+  #unaryReader: FrameReader<unknown> | undefined
   #responseType: Message<unknown> | undefined
   #batch: Buffer[] = []
   #batchBytes = 0
   #isInMessage = false
-
-  constructor(origin: Origin, headers: IncomingHttpHeaders, stream: ServerHttp2Stream, clock: Clock) {
-    super(origin, headers, stream, clock)
-    this.#stream = stream
-  }
 
   /** Throws a GrpcError for a bad timeout. */
   run(route: Route, messageBytesMax: number): void {
@@ -40,19 +36,21 @@ export class GrpcCall extends ServerCall {
     }
     reader.acceptsGzip = encoding === 'gzip'
     this.startDeadline(status.internal)
-    if (route.kind === 'stream') {
-      void this.#runStream(route, reader)
-      return
-    }
-    this.#stream.on('data', (chunk: Buffer) => {
-      if (this.phase === 'receiving') void this.#receiveUnary(route, reader, chunk)
-    })
-    this.#stream.on('end', () => {
-      if (this.phase === 'receiving') this.fail(new GrpcError(status.internal, 'unexpected EOF'))
-    })
+    if (route.kind === 'stream') void this.#runStream(route, reader)
+    else this.#unaryReader = reader
   }
 
-  async #receiveUnary(route: Route & { kind: 'unary' }, reader: FrameReader<unknown>, chunk: Buffer): Promise<void> {
+  override onData(chunk: Buffer): void {
+    if (this.#unaryReader === undefined) super.onData(chunk)
+    else if (this.phase === 'receiving') void this.#receiveUnary(this.route as UnaryRoute, this.#unaryReader, chunk)
+  }
+
+  override onEnd(): void {
+    if (this.phase === 'receiving') this.fail(new GrpcError(status.internal, 'unexpected EOF'))
+    else super.onEnd()
+  }
+
+  async #receiveUnary(route: UnaryRoute, reader: FrameReader<unknown>, chunk: Buffer): Promise<void> {
     try {
       this.observer?.received(chunk.length)
       const request = reader.push(chunk)[0]
@@ -69,7 +67,7 @@ export class GrpcCall extends ServerCall {
 
   async #endInParts(parts: readonly Uint8Array[]): Promise<void> {
     if (!this.#isOpen) return
-    this.#stream.respond(responseHeaders, withTrailers)
+    this.stream.respond(responseHeaders, true)
     this.#isInMessage = true
     await this.writeParts(parts)
     this.#isInMessage = false
@@ -78,26 +76,16 @@ export class GrpcCall extends ServerCall {
 
   async #runStream(route: Route & { kind: 'stream' }, reader: FrameReader<unknown>): Promise<void> {
     this.phase = 'running'
-    // A reset stream closes only once its input is consumed, and the handler may have stopped reading.
-    this.#stream.on('aborted', () => this.#stream.destroy())
     try {
-      await route.handle(reader.read(this.#chunks()), this)
+      await route.handle(reader.read(this.chunks()), this)
       this.#end(success)
     } catch (error) {
       this.fail(error)
     }
-    this.#stream.resume()
-  }
-
-  async *#chunks(): AsyncGenerator<Buffer> {
-    for await (const chunk of this.#stream.iterator({ destroyOnReturn: false })) {
-      this.observer?.received(chunk.length)
-      yield chunk
-    }
   }
 
   get #isOpen(): boolean {
-    return this.phase !== 'ended' && !this.#stream.destroyed && !this.#stream.closed
+    return this.phase !== 'ended' && this.stream.isOpen
   }
 
   send(response: unknown): void {
@@ -116,47 +104,30 @@ export class GrpcCall extends ServerCall {
     this.#batch = []
     this.#batchBytes = 0
     if (!this.#isOpen) return
-    if (!this.#stream.headersSent) this.#stream.respond(responseHeaders, withTrailers)
+    if (!this.stream.hasResponded) this.stream.respond(responseHeaders, true)
     this.write(batch.length === 1 ? batch[0] : Buffer.concat(batch))
   }
 
-  fail(error: unknown, metadata?: OutgoingHttpHeaders): void {
+  fail(error: unknown, metadata?: Fields): void {
     const { status: code, message } = toGrpcError(error)
     const text = Buffer.from(message.slice(0, errorTextLengthMax)).toString()
     const encoded = text.replace(/[^ -$&-~]+/g, encodeURIComponent)
     this.#end({ 'grpc-status': String(code), 'grpc-message': encoded, ...metadata })
   }
 
-  #end(trailers: OutgoingHttpHeaders, last?: Buffer): void {
+  #end(trailers: Fields, last?: Buffer): void {
     if (!this.#isOpen) return
     this.#flush()
     if (last !== undefined) this.observer?.sent(last.length)
     this.markEnded(Number(trailers['grpc-status']))
-    const stream = this.#stream
+    const { stream } = this
     // Trailers cannot follow part of a message.
-    if (this.#isInMessage) stream.close(constants.NGHTTP2_CANCEL)
-    else if (!stream.headersSent && last === undefined) {
-      stream.respond({ ...responseHeaders, ...trailers }, { endStream: true })
-      this.#stopRequest()
-    } else {
-      if (!stream.headersSent) stream.respond(responseHeaders, withTrailers)
-      stream.on('wantTrailers', () => {
-        stream.sendTrailers(trailers)
-        this.#stopRequest()
-      })
-      stream.end(last)
+    if (this.#isInMessage) stream.reset(http2Codes.cancel)
+    else if (!stream.hasResponded && last === undefined) stream.end({ ...responseHeaders, ...trailers })
+    else {
+      if (!stream.hasResponded) stream.respond(responseHeaders, true)
+      stream.end(trailers, last)
       this.holdOutput()
     }
-  }
-
-  /** After the trailers, resets a stream that the client has not ended. It would otherwise stay allocated. */
-  #stopRequest(): void {
-    const stream = this.#stream
-    if (stream.readableEnded) return
-    // node:http2 submits trailers in the next turn, and a reset would discard them.
-    void this.clock.turn().then(() => {
-      if (!stream.destroyed && stream.state.remoteClose === 0) stream.close(constants.NGHTTP2_NO_ERROR)
-      stream.resume()
-    })
   }
 }

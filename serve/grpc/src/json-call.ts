@@ -3,13 +3,11 @@
  * with lines of `{"result": ...}`.
  */
 
-import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Readable } from 'node:stream'
 import { exceededJsonLimit } from '@orbitkv/base'
-import type { Clock } from '@orbitkv/runtime'
 import type { Message } from './message.ts'
 import type { Route } from './route.ts'
-import { type Origin, ServerCall } from './server-call.ts'
+import { ServerCall } from './server-call.ts'
 import { GrpcError, status, toGrpcError } from './status.ts'
 
 // An `import` of node:http also loads Node's WebSocket client, which adds a tenth to the start of a server.
@@ -22,16 +20,8 @@ const headers = { 'content-type': 'application/json', 'x-content-type-options': 
 const jsonLimits = { depthMax: 512, valuesMax: 50_000 }
 
 export class JsonCall extends ServerCall {
-  readonly #request: IncomingMessage
-  readonly #response: ServerResponse
   #responseType: Message<unknown> | undefined
   #isStream = false
-
-  constructor(origin: Origin, request: IncomingMessage, response: ServerResponse, clock: Clock) {
-    super(origin, request.headers, response, clock)
-    this.#request = request
-    this.#response = response
-  }
 
   /** The gateway also takes metadata with a prefix. */
   override header(name: string): string | undefined {
@@ -61,20 +51,19 @@ export class JsonCall extends ServerCall {
     const paged = await this.paged(type, response)
     if (paged === undefined) return this.end(200, this.#toJson(response))
     if (this.phase === 'ended') return
-    this.#response.writeHead(200, headers)
+    this.stream.respond({ ':status': 200, ...headers }, false)
     await this.writeParts(type.jsonParts(paged.message))
-    this.#response.write('\n')
+    this.stream.write('\n')
     this.end(200)
   }
 
   async #readBody(bytesMax: number): Promise<string> {
     const chunks: Buffer[] = []
     let bytes = 0
-    for await (const chunk of this.#request.iterator({ destroyOnReturn: false })) {
+    for await (const chunk of this.chunks()) {
       bytes += chunk.length
       if (bytes > bytesMax) throw new GrpcError(status.resourceExhausted, `request body exceeds ${bytesMax} bytes`)
       this.holdInput(bytes)
-      this.observer?.received(chunk.length)
       chunks.push(chunk)
     }
     this.holdInput(0)
@@ -94,7 +83,7 @@ export class JsonCall extends ServerCall {
     const { status: code, message } = toGrpcError(error)
     const httpStatus = httpStatuses[code] ?? 500
     const body =
-      this.#isStream || this.#response.headersSent
+      this.#isStream || this.stream.hasResponded
         ? { error: { grpc_code: code, http_code: httpStatus, message, http_status: STATUS_CODES[httpStatus] } }
         : { error: message, code, message }
     this.end(httpStatus, body, code)
@@ -104,13 +93,13 @@ export class JsonCall extends ServerCall {
     if (this.phase === 'ended') return
     if (body !== undefined) this.#write(httpStatus, body)
     this.markEnded(code)
-    this.#request.resume()
-    this.#response.end()
+    this.stream.end()
   }
 
   endWithText(httpStatus: number, text: string): void {
     if (this.phase === 'ended') return
-    this.#response.writeHead(httpStatus, { ...headers, 'content-type': 'text/plain; charset=utf-8' }).write(text)
+    this.stream.respond({ ':status': httpStatus, ...headers, 'content-type': 'text/plain; charset=utf-8' }, false)
+    this.write(text)
     this.end(httpStatus)
   }
 
@@ -122,8 +111,7 @@ export class JsonCall extends ServerCall {
   #write(httpStatus: number, body: unknown): void {
     if (this.phase === 'ended') return
     const line = `${JSON.stringify(body)}\n`
-    if (this.client.isRefused) this.#response.shouldKeepAlive = false
-    if (!this.#response.headersSent) this.#response.writeHead(httpStatus, headers)
+    if (!this.stream.hasResponded) this.stream.respond({ ':status': httpStatus, ...headers }, false)
     this.write(line)
     this.observer?.sent(line.length)
   }

@@ -1,10 +1,8 @@
 /** What gRPC and JSON calls share on the server: deadlines, cancellation, backpressure and stall detection. */
 
-import { once } from 'node:events'
-import type { IncomingHttpHeaders } from 'node:http'
-import type { Writable } from 'node:stream'
 import type { ClientEntry } from '@orbitkv/access'
 import { type Clock, type Timer, TimeSlice } from '@orbitkv/runtime'
+import { type CallStream, http2Codes, type StreamListener } from './call-stream.ts'
 import type { Message } from './message.ts'
 import { PagedResponse } from './paged.ts'
 import type { CallObserver, Peer, Route, StreamCall } from './route.ts'
@@ -14,13 +12,17 @@ import { GrpcError, status } from './status.ts'
 export interface Origin {
   readonly peer: Peer
   readonly client: ClientEntry
+  /** The server's calls, of all connections, whose streams are open. */
+  readonly calls: Set<ServerCall>
 }
 
 const timeoutUnitsMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 }
 /** Of a timer, about 25 days. A longer timeout counts as none. */
 const timeoutMsMax = 2 ** 31 - 1
+/** The client is paused while this much of its request waits for the handler. */
+const unreadBytesMax = 64 * 1024
 
-export abstract class ServerCall implements StreamCall<unknown> {
+export abstract class ServerCall implements StreamCall<unknown>, StreamListener {
   readonly peer: Peer
   readonly client: ClientEntry
   observer: CallObserver | undefined
@@ -28,33 +30,40 @@ export abstract class ServerCall implements StreamCall<unknown> {
   onServerClose: ((refusal: GrpcError) => void) | undefined
   protected readonly clock: Clock
   protected phase: 'receiving' | 'running' | 'ended' = 'receiving'
-  readonly #headers: IncomingHttpHeaders
+  protected readonly stream: CallStream
   pagedBytesSent = 0
-  readonly #output: Writable
+  readonly #calls: Set<ServerCall>
   /** Created on demand: most calls never need it. */
   #controller: AbortController | undefined
   #draining: Promise<void> | undefined
+  #endDraining: (() => void) | undefined
+  #unread: Buffer[] | undefined
+  #unreadBytes = 0
+  #isRequestComplete = false
+  #wakeReader: (() => void) | undefined
   #wasWaiting = false
   #inputBytes = 0
   #outputBytes = 0
   #isClosed = false
+  /** Whether the stream closed before the server had ended the call. */
+  #isAbandoned = false
   #deadlineMs: number | undefined
   #deadlineTimer: Timer | undefined
 
-  constructor({ peer, client }: Origin, headers: IncomingHttpHeaders, output: Writable, clock: Clock) {
+  constructor({ peer, client, calls }: Origin, stream: CallStream, clock: Clock) {
     this.peer = peer
     this.client = client
-    this.#headers = headers
-    this.#output = output
+    this.stream = stream
     this.clock = clock
+    this.#calls = calls.add(this)
+    stream.listen(this)
   }
 
   abstract send(response: unknown): void
   abstract fail(error: unknown): void
 
   header(name: string): string | undefined {
-    const value = this.#headers[name]
-    return Array.isArray(value) ? value[0] : value
+    return this.stream.header(name)
   }
 
   get signal(): AbortSignal {
@@ -74,17 +83,79 @@ export abstract class ServerCall implements StreamCall<unknown> {
   }
 
   get isFull(): boolean {
-    return this.#output.writableLength >= this.client.backlogBytesMax
+    return this.stream.unsentBytes >= this.client.backlogBytesMax
   }
 
   async drained(): Promise<void> {
     this.signal.throwIfAborted()
     if (!this.isFull) return
-    this.#draining ??= once(this.#output, 'drain', { signal: this.signal }).then(() => {
-      this.#draining = undefined
-      this.#wasWaiting = false
+    this.#draining ??= new Promise((resolve) => {
+      this.#endDraining = resolve
     })
     await this.#draining
+    this.signal.throwIfAborted()
+  }
+
+  onData(chunk: Buffer): void {
+    if (this.phase === 'ended') return
+    this.#unread ??= []
+    this.#unread.push(chunk)
+    this.#unreadBytes += chunk.length
+    this.client.hold(chunk.length)
+    if (this.#unreadBytes >= unreadBytesMax) this.stream.pause()
+    this.#wakeReader?.()
+  }
+
+  onEnd(): void {
+    this.#isRequestComplete = true
+    this.#wakeReader?.()
+  }
+
+  onSent(): void {
+    this.holdOutput()
+  }
+
+  onDrain(): void {
+    if (this.#draining === undefined) return
+    this.#draining = undefined
+    this.#wasWaiting = false
+    this.#endDraining?.()
+  }
+
+  onClose(): void {
+    this.#calls.delete(this)
+    this.#isClosed = true
+    this.#isAbandoned ||= this.phase !== 'ended'
+    this.holdOutput()
+    this.markEnded()
+  }
+
+  /** The request's bytes. They stop early if the server ends the call. Throws if the client abandons it. */
+  protected async *chunks(): AsyncGenerator<Buffer> {
+    while (this.phase !== 'ended') {
+      const unread = this.#takeUnread()
+      if (unread !== undefined) {
+        const chunk = unread.length === 1 ? unread[0]! : Buffer.concat(unread)
+        this.observer?.received(chunk.length)
+        yield chunk
+      } else if (this.#isRequestComplete) return
+      else {
+        await new Promise<void>((resolve) => {
+          this.#wakeReader = resolve
+        })
+      }
+    }
+    if (this.#isAbandoned) throw cancelled()
+  }
+
+  #takeUnread(): Buffer[] | undefined {
+    const unread = this.#unread
+    if (unread === undefined) return undefined
+    if (this.#unreadBytes >= unreadBytesMax) this.stream.resume()
+    this.client.hold(-this.#unreadBytes)
+    this.#unread = undefined
+    this.#unreadBytes = 0
+    return unread
   }
 
   /** Ends the call when its `grpc-timeout` has passed. Throws a GrpcError, with `malformedStatus` for a bad header. */
@@ -122,13 +193,13 @@ export abstract class ServerCall implements StreamCall<unknown> {
   }
 
   protected write(chunk: Uint8Array | string): void {
-    this.#output.write(chunk, this.holdOutput)
+    this.stream.write(chunk)
     this.holdOutput()
   }
 
   /** Accounts for the output that the client has not taken yet. */
-  protected readonly holdOutput = (): void => {
-    const change = (this.#isClosed ? 0 : this.#output.writableLength) - this.#outputBytes
+  protected holdOutput(): void {
+    const change = (this.#isClosed ? 0 : this.stream.unsentBytes) - this.#outputBytes
     this.#outputBytes += change
     this.client.hold(change)
   }
@@ -142,29 +213,27 @@ export abstract class ServerCall implements StreamCall<unknown> {
     this.#inputBytes = held
   }
 
-  /** Called when the stream or response has closed, and its output is gone. */
-  markClosed(): void {
-    this.#isClosed = true
-    this.holdOutput()
-    this.markEnded()
-  }
-
   markEnded(code: number = status.cancelled): void {
     if (this.phase !== 'ended') this.observer?.ended(code)
     this.holdInput(0)
     this.phase = 'ended'
     this.#deadlineTimer?.cancel()
-    if (this.#controller?.signal.aborted === false) {
-      this.#controller.abort(new GrpcError(status.cancelled, 'context canceled'))
-    }
+    this.#takeUnread()
+    this.#wakeReader?.()
+    this.#endDraining?.()
+    if (this.#controller?.signal.aborted === false) this.#controller.abort(cancelled())
   }
 
   /** Resets a call that is waiting for its client now, and was at the previous check. */
   checkStall(): void {
     const isWaiting = this.phase !== 'running' || this.isFull
-    if (isWaiting && this.#wasWaiting) this.#output.destroy(new Error('the client has stalled'))
+    if (isWaiting && this.#wasWaiting) this.stream.reset(http2Codes.internal)
     this.#wasWaiting = isWaiting
   }
+}
+
+function cancelled(): GrpcError {
+  return new GrpcError(status.cancelled, 'context canceled')
 }
 
 function deadlineExceeded(): GrpcError {

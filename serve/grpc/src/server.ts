@@ -1,14 +1,14 @@
 /** The listener: gRPC over HTTP/2 and JSON over either HTTP version, on one port, with or without TLS. */
 
 import { once } from 'node:events'
-import type { IncomingMessage, ServerResponse } from 'node:http'
-import http2, { type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2'
 import net, { type AddressInfo, type Socket } from 'node:net'
 import tls from 'node:tls'
 import { type ClientProtocol, ClientTable } from '@orbitkv/access'
 import { AcceptGate, type Clock, networkErrors, type Timer, type TlsOptions } from '@orbitkv/runtime'
+import type { CallStream, Http2Connection } from './call-stream.ts'
 import { GrpcCall } from './grpc-call.ts'
 import { JsonCall } from './json-call.ts'
+import { Http1Stream, ignore, serveNodeHttp2 } from './node-streams.ts'
 import type { Call, CallObserver, Peer, Route } from './route.ts'
 import type { Origin, ServerCall } from './server-call.ts'
 import { GrpcError, status } from './status.ts'
@@ -51,17 +51,6 @@ const connectionsMax = 20_000
 const handshakeMs = 10_000
 const closeGraceMs = 1000
 const closePollMs = 100
-const http2Options = {
-  settings: { maxConcurrentStreams: 20_000, initialWindowSize: MiB },
-  /** Megabytes queued on a connection before new streams are refused. */
-  maxSessionMemory: 512,
-  // Clients cancel calls by resetting them, thousands at once when they drop their watches.
-  streamResetBurst: 20_000,
-  streamResetRate: 2000,
-}
-
-/** A broken connection or stream also closes, and that ends its calls. */
-const ignore = (): void => {}
 
 const stopping = (): GrpcError => new GrpcError(status.unavailable, 'the server is stopping')
 
@@ -71,14 +60,14 @@ export class GrpcServer {
   readonly #routes = new Map<string, Route>()
   readonly #jsonRoutes = new Map<string, Route>()
   readonly #listener: net.Server
-  readonly #http1 = http.createServer((request, response) =>
-    this.#serveJson(this.#origins.get(request.socket)!, request, response),
-  )
+  readonly #http1 = http.createServer((request, response) => {
+    const origin = this.#origins.get(request.socket)!
+    this.#serveJson(origin, new Http1Stream(request, response, origin))
+  })
   readonly #clients: ClientTable
   readonly #origins = new WeakMap<Socket, Origin>()
   readonly #sockets = new Set<Socket>()
-  /** Each closes an HTTP/2 session gracefully. */
-  readonly #sessions = new Set<() => void>()
+  readonly #connections = new Set<Http2Connection>()
   readonly #calls = new Set<ServerCall>()
   readonly #closing = new AbortController()
   #stallTimer: Timer | undefined
@@ -165,7 +154,7 @@ export class GrpcServer {
     this.#gate?.close()
     const closed = new Promise((resolve) => this.#listener.close(resolve))
     this.#http1.close()
-    for (const close of this.#sessions) close()
+    for (const connection of this.#connections) connection.close()
     for (const call of this.#calls) call.onServerClose?.(stopping())
     const disconnect = (): void => {
       const isOwed = clock.monotonic() < endMs && [...this.#calls].some((call) => call.isOwed)
@@ -188,7 +177,7 @@ export class GrpcServer {
   #detectProtocol(socket: Socket): void {
     const remote = { host: socket.remoteAddress ?? '', port: socket.remotePort ?? 0 }
     const client = this.#clients.open(this.#options.protocol ?? 'etcd', remote, () => socket.destroy())
-    this.#origins.set(socket, { peer: peerOf(socket), client })
+    this.#origins.set(socket, { peer: peerOf(socket), client, calls: this.#calls })
     socket.on('close', () => client.close())
     const timer = this.#options.clock.after(handshakeMs, () => socket.destroy())
     const peek = (): void => {
@@ -209,33 +198,21 @@ export class GrpcServer {
 
   #serveHttp2(socket: Socket): void {
     const origin = this.#origins.get(socket)!
-    const session = http2.performServerHandshake(socket, http2Options)
-    const close = session.close.bind(session)
-    // node:http2 calls this when the client sends GOAWAY, and then refuses the requests that arrive with that frame.
-    // A client's GOAWAY forbids only streams of the server's, so the session closes once those requests have been read.
-    session.close = () => void this.#options.clock.turn().then(() => close())
-    this.#sessions.add(close)
-    session.on('error', ignore).on('close', () => this.#sessions.delete(close))
-    session.on('stream', (stream, headers) => {
-      this.#serveStream(origin, stream, headers)
-      stream.on('close', () => origin.client.isRefused && close())
-    })
-    session.setLocalWindowSize(16 * MiB)
+    const serve = (stream: CallStream): void => {
+      if (stream.header('content-type')?.startsWith('application/grpc')) this.#serveGrpc(origin, stream)
+      else this.#serveJson(origin, stream)
+    }
+    const connection = serveNodeHttp2(socket, origin, this.#options.clock, serve)
+    this.#connections.add(connection)
+    socket.on('close', () => this.#connections.delete(connection))
   }
 
-  #serveStream(origin: Origin, stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
-    stream.on('error', ignore)
-    if (!headers['content-type']?.startsWith('application/grpc')) {
-      const request: unknown = new http2.Http2ServerRequest(stream, headers, {}, [])
-      const response: unknown = new http2.Http2ServerResponse(stream)
-      this.#serveJson(origin, request as IncomingMessage, response as ServerResponse)
-      return
-    }
-    const call = new GrpcCall(origin, headers, stream, this.#options.clock)
-    this.#track(call, stream)
-    const route = this.#routes.get(headers[':path'] ?? '')
+  #serveGrpc(origin: Origin, stream: CallStream): void {
+    const call = new GrpcCall(origin, stream, this.#options.clock)
+    const path = stream.header(':path')
+    const route = this.#routes.get(path ?? '')
     try {
-      if (route === undefined) throw new GrpcError(status.unimplemented, `unknown method ${headers[':path']}`)
+      if (route === undefined) throw new GrpcError(status.unimplemented, `unknown method ${path}`)
       if (this.closed.aborted) throw stopping()
       call.route = route
       call.observer = this.#options.observe?.(route, call)
@@ -245,33 +222,26 @@ export class GrpcServer {
     }
   }
 
-  #serveJson(origin: Origin, request: IncomingMessage, response: ServerResponse): void {
-    const call = new JsonCall(origin, request, response, this.#options.clock)
-    this.#track(call, response)
-    const path = request.url?.split('?', 1)[0] ?? ''
+  #serveJson(origin: Origin, stream: CallStream): void {
+    const call = new JsonCall(origin, stream, this.#options.clock)
+    const url = stream.header(':path') ?? ''
+    const method = stream.header(':method')
+    const path = url.split('?', 1)[0]!
     const probe = this.#options.probes?.get(path)
     const route = this.#jsonRoutes.get(path)
     const fail = (error: unknown): void => call.fail(error)
     if (this.closed.aborted) fail(stopping())
-    else if (probe && request.method === 'GET') {
-      probe(new URLSearchParams(request.url?.slice(path.length))).then((reply) => {
+    else if (probe && method === 'GET') {
+      probe(new URLSearchParams(url.slice(path.length))).then((reply) => {
         if ('text' in reply) call.endWithText(reply.status, reply.text)
         else call.end(reply.status, reply.body)
       }, fail)
-    } else if (route && request.method === 'POST') {
+    } else if (route && method === 'POST') {
       call.route = route
       call.observer = this.#options.observe?.(route, call)
       call.run(route, 2 * this.#messageBytesMax).catch(fail)
     } else if (probe || route) call.end(405, { error: `use ${probe ? 'GET' : 'POST'}` })
     else fail(new GrpcError(status.notFound, 'Not Found'))
-  }
-
-  #track(call: ServerCall, output: NodeJS.EventEmitter): void {
-    this.#calls.add(call)
-    output.on('close', () => {
-      this.#calls.delete(call)
-      call.markClosed()
-    })
   }
 
   #checkStalls(): void {
