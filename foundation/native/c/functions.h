@@ -6,6 +6,9 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#define FUNCTION(name, callback) \
+  { name, NULL, callback, NULL, NULL, NULL, napi_enumerable, NULL }
+
 /* mapping.c */
 /** Sets up the thread's memory accounting. Returns false if out of memory. */
 bool prepare_mappings(napi_env env);
@@ -88,6 +91,10 @@ napi_value tls_receive(napi_env env, napi_callback_info info);
 napi_value tls_send(napi_env env, napi_callback_info info);
 napi_value tls_end(napi_env env, napi_callback_info info);
 napi_value tls_close(napi_env env, napi_callback_info info);
+
+/* http2.c */
+/** Returns an object with the HTTP/2 functions, or undefined if this process has no nghttp2. */
+napi_value load_http2(napi_env env, napi_callback_info info);
 
 /* sockets.c */
 napi_value sockets_open(napi_env env, napi_callback_info info);

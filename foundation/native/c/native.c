@@ -2,7 +2,7 @@
  * The addon's entry point, using Node-API version 9. src/index.ts has the types and documentation of its functions.
  *
  * It may be loaded in any number of workers. All state is per thread (mapping.c, pool.c), except for the CRC-32C tables,
- * the handler of SIGBUS (faults.c) and the function pointers to OpenSSL (tls.c) and libuv (sockets.c).
+ * the handler of SIGBUS (faults.c) and the function pointers to OpenSSL (tls.c), libuv (sockets.c) and nghttp2.
  */
 
 #include "arguments.h"
@@ -10,9 +10,6 @@
 #include "faults.h"
 #include "functions.h"
 #include "pool.h"
-
-#define FUNCTION(name, callback) \
-  { name, NULL, callback, NULL, NULL, NULL, napi_enumerable, NULL }
 
 /** Implements `hasTls`. It is a getter so that loading the addon does not spend 20 ms looking for OpenSSL. */
 static napi_value has_tls(napi_env env, napi_callback_info info) {
@@ -101,6 +98,7 @@ NAPI_MODULE_INIT() {
       FUNCTION("socketSend", socket_send),
       FUNCTION("socketEnd", socket_end),
       FUNCTION("socketClose", socket_close),
+      FUNCTION("loadHttp2", load_http2),
       {"hasTls", NULL, NULL, has_tls, NULL, NULL, napi_enumerable, NULL},
       {"crc32cWay", NULL, NULL, NULL, NULL, implementation, napi_enumerable, NULL},
   };

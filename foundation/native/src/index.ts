@@ -1,18 +1,20 @@
 /**
- * Types for the native addon: memory maps, non-blocking reads, locks, fdatasync, hardware CRC-32C, TLS and batched socket
- * reads.
+ * Types for the native addon: memory maps, non-blocking reads, locks, fdatasync, hardware CRC-32C, TLS, HTTP/2 and batched
+ * socket reads.
  *
- * Only the disk and network implementations (foundation/runtime) and the checksums (foundation/bytes) use it. Both fall
- * back to plain JavaScript if `native` is undefined. The C sources in c/ state each function's invariants.
+ * Only the disk and network implementations (foundation/runtime), the checksums (foundation/bytes) and gRPC use it. All
+ * fall back to plain JavaScript if `native` is undefined. The C sources in c/ state each function's invariants.
  *
  * An invalid argument throws a TypeError with code ERR_ORBITKV_ARGUMENT that names it. A failed system call throws or
  * rejects with a Node-style Error: `code` (such as ENOSPC), `errno` and `syscall`. File offsets are exact up to 2^53 - 1.
  * Set ORBIT_NATIVE=0 to disable the addon.
  */
 
+import { type Http2Binding, isSupportedNghttp2 } from './http2.ts'
 import { loadAddon } from './load-addon.ts'
 
 export { isAddressSpaceLimited } from './address-space.ts'
+export { type Http2Binding, http2Event, http2Outcome } from './http2.ts'
 
 export type NativeAdvice = 'normal' | 'random' | 'sequential' | 'will-need' | 'cold' | 'page-out' | 'huge-pages'
 
@@ -219,6 +221,8 @@ export interface NativeBinding {
   socketEnd(socket: number): void
   /** Closes the socket. Its number may then be reused. */
   socketClose(socket: number): void
+  /** Undefined unless this process has every function of nghttp2 that they need. Use `nativeHttp2`, which also checks its version. */
+  loadHttp2?(): Http2Binding | undefined
   /** The CRC-32C implementation in use. */
   readonly crc32cWay: 'sse4.2' | 'armv8' | 'tables'
 }
@@ -311,3 +315,8 @@ export const native: NativeBinding | undefined = loaded.binding
 
 /** A one-line reason why `native` is undefined; undefined if it loaded. */
 export const nativeProblem: string | undefined = loaded.problem
+
+/** The addon's HTTP/2 functions. Undefined without the addon, or if Node does not export a supported nghttp2. */
+export function nativeHttp2(): Http2Binding | undefined {
+  return isSupportedNghttp2(process.versions['nghttp2']) ? native?.loadHttp2?.() : undefined
+}

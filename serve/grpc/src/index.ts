@@ -1,4 +1,4 @@
-/** gRPC on node:http2: typed messages, a server with a JSON gateway, and a small client. */
+/** gRPC: typed messages, a server with a JSON gateway, and a small client. */
 
 export { type ClientStream, GrpcClient } from './client.ts'
 export {
@@ -30,5 +30,5 @@ export {
   serverStream,
   unary,
 } from './route.ts'
-export { GrpcServer, type GrpcServerOptions, type Probe, type ProbeReply } from './server.ts'
+export { GrpcServer, type GrpcServerOptions, type Http2Implementation, type Probe, type ProbeReply } from './server.ts'
 export { GrpcError, isServerStatus, status, toGrpcError } from './status.ts'

@@ -84,7 +84,7 @@ class NodeHttp2Stream implements CallStream {
   }
 
   pause(): void {
-    this.#stream.pause()
+    if (!this.#stream.aborted) this.#stream.pause()
   }
 
   resume(): void {
@@ -103,8 +103,8 @@ class NodeHttp2Stream implements CallStream {
   end(trailers?: Fields, last?: Uint8Array): void {
     const stream = this.#stream
     if (!this.isOpen) return
-    if (trailers !== undefined && !stream.headersSent) {
-      stream.respond(trailers, { endStream: true })
+    if (!stream.headersSent) {
+      stream.respond({ ':status': 200, ...trailers }, { endStream: true })
       this.#stopRequest()
     } else if (!stream.writableEnded) {
       stream.on('wantTrailers', () => {

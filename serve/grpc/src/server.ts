@@ -4,10 +4,12 @@ import { once } from 'node:events'
 import net, { type AddressInfo, type Socket } from 'node:net'
 import tls from 'node:tls'
 import { type ClientProtocol, ClientTable } from '@orbitkv/access'
+import { type Http2Binding, nativeHttp2 } from '@orbitkv/native'
 import { AcceptGate, type Clock, networkErrors, type Timer, type TlsOptions } from '@orbitkv/runtime'
 import type { CallStream, Http2Connection } from './call-stream.ts'
 import { GrpcCall } from './grpc-call.ts'
 import { JsonCall } from './json-call.ts'
+import { NativeConnection } from './native-connection.ts'
 import { Http1Stream, ignore, serveNodeHttp2 } from './node-streams.ts'
 import type { Call, CallObserver, Peer, Route } from './route.ts'
 import type { Origin, ServerCall } from './server-call.ts'
@@ -20,6 +22,9 @@ const http = process.getBuiltinModule('node:http')
 /** `body` is sent as JSON, `text` as plain text. */
 export type ProbeReply = { readonly status: number } & ({ readonly body: unknown } | { readonly text: string })
 export type Probe = (query: URLSearchParams) => Promise<ProbeReply>
+
+/** `native` is nghttp2 driven by the addon, and `node` is node:http2. */
+export type Http2Implementation = 'native' | 'node'
 
 export interface GrpcServerOptions {
   readonly host: string
@@ -44,6 +49,8 @@ export interface GrpcServerOptions {
   readonly stallMs?: number
   /** For old etcd clients; see url-authority.ts. */
   readonly acceptsUrlAuthority?: boolean
+  /** Default: `native`, which falls back to `node` where it is not available. */
+  readonly http2?: Http2Implementation | undefined
 }
 
 const MiB = 1024 * 1024
@@ -57,6 +64,7 @@ const stopping = (): GrpcError => new GrpcError(status.unavailable, 'the server 
 export class GrpcServer {
   readonly #options: GrpcServerOptions
   readonly #messageBytesMax: number
+  readonly #binding: Http2Binding | undefined
   readonly #routes = new Map<string, Route>()
   readonly #jsonRoutes = new Map<string, Route>()
   readonly #listener: net.Server
@@ -98,6 +106,7 @@ export class GrpcServer {
     this.#options = options
     this.#clients = options.clients ?? new ClientTable({ clock: options.clock })
     this.#messageBytesMax = options.messageBytesMax ?? 4 * MiB
+    this.#binding = options.http2 === 'node' ? undefined : nativeHttp2()
     for (const route of options.routes) {
       this.#routes.set(route.method.path, route)
       for (const path of route.method.jsonPaths ?? []) this.#jsonRoutes.set(path, route)
@@ -120,6 +129,11 @@ export class GrpcServer {
 
   get port(): number {
     return this.#port
+  }
+
+  /** The implementation that serves HTTP/2. */
+  get http2(): Http2Implementation {
+    return this.#binding === undefined ? 'node' : 'native'
   }
 
   /** Aborted by `close`. */
@@ -202,7 +216,10 @@ export class GrpcServer {
       if (stream.header('content-type')?.startsWith('application/grpc')) this.#serveGrpc(origin, stream)
       else this.#serveJson(origin, stream)
     }
-    const connection = serveNodeHttp2(socket, origin, this.#options.clock, serve)
+    const { clock } = this.#options
+    const connection = this.#binding
+      ? new NativeConnection(this.#binding, socket, origin.client, clock, serve)
+      : serveNodeHttp2(socket, origin, clock, serve)
     this.#connections.add(connection)
     socket.on('close', () => this.#connections.delete(connection))
   }

@@ -3,6 +3,7 @@
 import {
   bidiStream,
   GrpcServer,
+  type Http2Implementation,
   healthRoutes,
   type Init,
   type Message,
@@ -23,6 +24,7 @@ export interface OrdersListenerOptions extends CallOptions {
   readonly host: string
   readonly port: number
   readonly tls: TlsOptions | undefined
+  readonly http2?: Http2Implementation | undefined
   /** The answer to the standard health check. Default: true. */
   readonly isServing?: () => boolean
 }
@@ -31,11 +33,12 @@ export interface OrdersListenerOptions extends CallOptions {
 const listings = /^(List|GetSnapshot)/
 
 export function listenOrders(options: OrdersListenerOptions): Promise<GrpcServer> {
-  const { host, port, tls, clock, access } = options
+  const { host, port, tls, http2, clock, access } = options
   return GrpcServer.listen({
     host,
     port,
     tls,
+    http2,
     clock,
     clients: access.clients,
     protocol: 'orders',
