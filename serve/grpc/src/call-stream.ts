@@ -15,7 +15,7 @@ export interface StreamListener {
   onSent(): void
   /** `unsentBytes` has fallen to zero. This may be left out for a backlog of under 64 KiB. */
   onDrain(): void
-  /** The last event. The response has been sent, or the stream was reset or lost its connection. */
+  /** The last event, which HTTP/1 may repeat. The response has been sent, or the stream was reset or lost its connection. */
   onClose(): void
 }
 

@@ -17,6 +17,7 @@ import { type Http2Binding, http2Event, http2Outcome } from '@orbitkv/native'
 import type { Clock } from '@orbitkv/runtime'
 import { type Http2Connection, http2Codes, http2Limits, type StreamHandler } from './call-stream.ts'
 import { NativeStream, type StreamOwner } from './native-stream.ts'
+import { SlotTable } from './slot-table.ts'
 
 /** More than fits in the nine frames that a header block may have, unless it repeats fields. */
 const headerBytesMax = 256 * KiB
@@ -51,7 +52,8 @@ export class NativeConnection implements Http2Connection, StreamOwner {
   readonly #client: ClientEntry
   readonly #clock: Clock
   readonly #serve: StreamHandler
-  readonly #streams = new Map<number, NativeStream>()
+  readonly #streams = new SlotTable<NativeStream>()
+  readonly #slotsById = new Map<number, number>()
   #awake: NativeStream[] = []
   #lastStreamId = 0
   /** The start of a header block that spans reads. */
@@ -106,9 +108,15 @@ export class NativeConnection implements Http2Connection, StreamOwner {
   }
 
   forget(stream: NativeStream): void {
-    this.#streams.delete(stream.id)
+    this.#streams.delete(this.#slotsById.get(stream.id)!)
+    this.#slotsById.delete(stream.id)
     if (stream.heldBytes > 0) this.#client.holdInput(-stream.heldBytes)
     if (this.#client.isRefused) this.close()
+  }
+
+  #streamOf(id: number): NativeStream | undefined {
+    const slot = this.#slotsById.get(id)
+    return slot === undefined ? undefined : this.#streams.get(slot)
   }
 
   #read(chunk: Buffer): void {
@@ -137,13 +145,13 @@ export class NativeConnection implements Http2Connection, StreamOwner {
         this.#keepPartialHeaders(id, this.#takePartialHeaders(id) + text.toString('latin1', start, end))
         break
       case http2Event.data:
-        this.#streams.get(id)?.onData(chunk.subarray(start, end))
+        this.#streamOf(id)?.onData(chunk.subarray(start, end))
         break
       case http2Event.end:
-        this.#streams.get(id)?.onEnd()
+        this.#streamOf(id)?.onEnd()
         break
       case http2Event.closed:
-        this.#streams.get(id)?.onClosed()
+        this.#streamOf(id)?.onClosed()
         break
       case http2Event.invalidFrame:
         if (++this.#invalidFrames > http2Limits.invalidFramesMax) this.#break(http2Codes.excessiveLoad)
@@ -194,8 +202,8 @@ export class NativeConnection implements Http2Connection, StreamOwner {
       if (++this.#refusedStreams > http2Limits.refusedStreamsMax) this.#break(http2Codes.excessiveLoad)
     } else {
       this.#refusedStreams = 0
-      const stream = new NativeStream(this, id, block.split('\0'), heldBytes)
-      this.#streams.set(id, stream)
+      const stream = new NativeStream(this, id, fieldsOf(block), heldBytes)
+      this.#slotsById.set(id, this.#streams.add(stream))
       this.#serve(stream)
     }
   }
@@ -237,14 +245,14 @@ export class NativeConnection implements Http2Connection, StreamOwner {
     const end = eventWords * events[0]!
     for (let index = eventWords; index <= end; index += eventWords) {
       if (events[index] !== http2Event.gap) continue
-      const stream = this.#streams.get(events[index + 1]!)
+      const stream = this.#streamOf(events[index + 1]!)
       // nghttp2 sends no data of a stream that was reset. If a later version did, the gap must not be sent.
       if (stream === undefined) this.#socket.destroy()
       else stream.fill(output, events[index + 2]!, events[index + 3]!)
     }
     for (let index = eventWords; index <= end; index += eventWords) {
       const kind = events[index]
-      const stream = this.#streams.get(events[index + 1]!)
+      const stream = this.#streamOf(events[index + 1]!)
       if (kind === http2Event.gap) stream?.onSent()
       else if (kind === http2Event.finished) stream?.onFinished()
       else if (kind === http2Event.closed) stream?.onClosed()
@@ -281,9 +289,20 @@ export class NativeConnection implements Http2Connection, StreamOwner {
   #free(): void {
     const { session } = this
     if (session < 0) return
-    for (const stream of this.#streams.values()) stream.onClosed()
+    for (const stream of this.#streams) stream.onClosed()
     this.#awake = []
+    this.#takePartialHeaders(0)
     this.session = -1
     this.binding.close(session)
   }
+}
+
+let lastBlock = ''
+let lastFields: readonly string[] = []
+
+/** Calls in a row often have the same headers. */
+function fieldsOf(block: string): readonly string[] {
+  if (block !== lastBlock) lastFields = block.split('\0')
+  lastBlock = block
+  return lastFields
 }

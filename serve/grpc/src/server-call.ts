@@ -6,6 +6,7 @@ import { type CallStream, http2Codes, type StreamListener } from './call-stream.
 import type { Message } from './message.ts'
 import { PagedResponse } from './paged.ts'
 import type { CallObserver, Peer, Route, StreamCall } from './route.ts'
+import type { SlotTable } from './slot-table.ts'
 import { GrpcError, status } from './status.ts'
 
 /** A connection: who is at its other end, and its entry in the table of clients. */
@@ -13,7 +14,7 @@ export interface Origin {
   readonly peer: Peer
   readonly client: ClientEntry
   /** The server's calls, of all connections, whose streams are open. */
-  readonly calls: Set<ServerCall>
+  readonly calls: SlotTable<ServerCall>
 }
 
 const timeoutUnitsMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 }
@@ -32,7 +33,8 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
   protected phase: 'receiving' | 'running' | 'ended' = 'receiving'
   protected readonly stream: CallStream
   pagedBytesSent = 0
-  readonly #calls: Set<ServerCall>
+  readonly #calls: SlotTable<ServerCall>
+  readonly #slot: number
   /** Created on demand: most calls never need it. */
   #controller: AbortController | undefined
   #draining: Promise<void> | undefined
@@ -55,7 +57,8 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
     this.client = client
     this.stream = stream
     this.clock = clock
-    this.#calls = calls.add(this)
+    this.#calls = calls
+    this.#slot = calls.add(this)
     stream.listen(this)
   }
 
@@ -123,9 +126,10 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
   }
 
   onClose(): void {
-    this.#calls.delete(this)
+    if (this.#isClosed) return
+    this.#calls.delete(this.#slot)
     this.#isClosed = true
-    this.#isAbandoned ||= this.phase !== 'ended'
+    this.#isAbandoned = this.phase !== 'ended'
     this.holdOutput()
     this.markEnded()
   }

@@ -13,6 +13,7 @@ import { NativeConnection } from './native-connection.ts'
 import { Http1Stream, ignore, serveNodeHttp2 } from './node-streams.ts'
 import type { Call, CallObserver, Peer, Route } from './route.ts'
 import type { Origin, ServerCall } from './server-call.ts'
+import { SlotTable } from './slot-table.ts'
 import { GrpcError, status } from './status.ts'
 import { repairUrlAuthority } from './url-authority.ts'
 
@@ -76,7 +77,7 @@ export class GrpcServer {
   readonly #origins = new WeakMap<Socket, Origin>()
   readonly #sockets = new Set<Socket>()
   readonly #connections = new Set<Http2Connection>()
-  readonly #calls = new Set<ServerCall>()
+  readonly #calls = new SlotTable<ServerCall>()
   readonly #closing = new AbortController()
   #stallTimer: Timer | undefined
   #gate: AcceptGate | undefined
