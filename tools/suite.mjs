@@ -4,7 +4,7 @@
  *
  * Tests beside the code (unit, contract, model, fault) are fast; those in tests/ start processes and are slow. In the
  * storage-related packages, tests that use the real disk or network, or files with checksums, run a second time with
- * ORBIT_NATIVE=0. The native addon makes little difference to the rest.
+ * ORBIT_NATIVE=0. So do the tests of the gRPC services, which then use node:http2. The native addon makes little difference to the rest.
  */
 
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -18,6 +18,7 @@ import { filesBelow, pinnedNode, root, run, sourceFlags, testFlags, toolEnvironm
 export const notOurs = new Set(['node_modules', 'dist', 'build', 'prebuilds', 'data', 'coverage', '.git', '.cache'])
 const slowFolder = 'tests/'
 const diskFolders = ['foundation/runtime/', 'storage/', 'apps/orbitkv/']
+const grpcTests = ['serve/grpc/', 'serve/etcd/', 'serve/orders/', 'tests/etcd/clients.', 'tests/orders/serve.']
 
 /** A test that hangs fails after this long; the crash tests, the longest, take a few minutes. */
 const testTimeoutMs = 10 * 60_000
@@ -55,7 +56,9 @@ export function isSlow(path) {
 
 /** The files that use the real disk or network, and so also run without the addon. @param {readonly string[]} files */
 export function onDisk(files) {
-  return files.filter((path) => diskFolders.some((folder) => path.startsWith(folder)) && isReal(path))
+  const isIn = (/** @type {string[]} */ starts, /** @type {string} */ path) =>
+    starts.some((start) => path.startsWith(start))
+  return files.filter((path) => isIn(grpcTests, path) || (isIn(diskFolders, path) && isReal(path)))
 }
 
 /**
