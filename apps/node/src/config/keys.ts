@@ -154,6 +154,14 @@ const ownKeys = [
     }),
   ),
   configKey(
+    'server.http2',
+    choice({
+      default: 'native',
+      choices: ['native', 'node'],
+      why: 'HTTP/2 for the etcd API and the order store: native is faster, and falls back to node:http2 where it is missing',
+    }),
+  ),
+  configKey(
     'server.buffers_bytes_max',
     bytes({
       default: 0,

@@ -17,7 +17,8 @@ import { EtcdMetrics } from './metrics.ts'
 import { healthProbes, healthProblem } from './probes.ts'
 import { etcdRoutes } from './routes.ts'
 
-export interface EtcdServerOptions extends Pick<GrpcServerOptions, 'host' | 'port' | 'isShared' | 'clock' | 'tls' | 'http2'> {
+export interface EtcdServerOptions
+  extends Pick<GrpcServerOptions, 'host' | 'port' | 'isShared' | 'clock' | 'tls' | 'http2'> {
   readonly router: Router
   readonly limits?: Partial<EtcdLimits>
   /** The URLs that MemberList reports if `cluster` is absent. Clients that sync their endpoints will connect to them. */

@@ -15,6 +15,7 @@ import { CertificateRenewal, type CertificateSource } from '../certificates.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, ServiceShard, WorkerContext } from '../component.ts'
 import { etcdCluster } from '../etcd-cluster.ts'
+import { http2Metrics } from '../http2-metrics.ts'
 import { checkPortIsFree, listenerAt, portOf } from '../listener.ts'
 import { machineResources } from '../metrics.ts'
 import { nodeWarnings, type Warning } from '../monitoring/warnings.ts'
@@ -83,6 +84,7 @@ export function start(worker: WorkerContext, ports: PeerPorts = []): Component {
         router,
         clock,
         tls,
+        http2: config.get('server.http2'),
         registry,
         metrics,
         log: worker.logger.log,
@@ -104,7 +106,7 @@ export function start(worker: WorkerContext, ports: PeerPorts = []): Component {
       }
     },
     drain: async (deadlineMs) => server?.close(deadlineMs),
-    metrics: () => [...shardMetrics(), ...metrics.nodeFamilies()],
+    metrics: () => [...shardMetrics(), ...metrics.nodeFamilies(), ...http2Metrics(server)],
   }
 }
 

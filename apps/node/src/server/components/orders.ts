@@ -15,6 +15,7 @@ import { accessRegistry } from '../access.ts'
 import { CertificateRenewal, type CertificateSource } from '../certificates.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { httpExtensions } from '../http-extensions.ts'
+import { http2Metrics } from '../http2-metrics.ts'
 import { listenerAt, portOf } from '../listener.ts'
 import { ordersMetrics } from '../orders/metrics.ts'
 import { readiness } from '../readiness.ts'
@@ -63,12 +64,16 @@ export async function start(worker: WorkerContext): Promise<Component> {
       const tls = isTls ? readTls(config) : undefined
       const onError = (error: unknown): void => logger.log('error', 'an order request failed', error)
       const isServing = (): boolean => worker.shared(readiness).notReady() === undefined
-      server = await listenOrders({ ...api, host, port, tls, access, clock, isProtected, isServing, onError })
+      const http2 = config.get('server.http2')
+      server = await listenOrders({ ...api, host, port, tls, http2, access, clock, isProtected, isServing, onError })
       if (tls) reloadCertificates(worker, server, tls)
       return { orders: listenerAt(tls ? 'https' : 'http', { host, port: server.port }) }
     },
     drain: async (deadlineMs) => server?.close(deadlineMs),
-    metrics: () => ordersMetrics(services().map(([id, service]) => [id, service?.stats()])),
+    metrics: () => [
+      ...ordersMetrics(services().map(([id, service]) => [id, service?.stats()])),
+      ...http2Metrics(server),
+    ],
   }
 }
 

@@ -8,6 +8,7 @@ import * as v from 'valibot'
 import { unusedKeyWarnings } from '../../config/unused-keys.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { WorkerContext } from '../component.ts'
+import { http2Of } from '../http2-metrics.ts'
 import { healthOf } from '../monitoring/problems.ts'
 import { nodeWarnings } from '../monitoring/warnings.ts'
 import { type Activity, activityOf, activitySchema, latencyBounds } from './activity.ts'
@@ -25,6 +26,7 @@ interface Report {
   /** Those of `condition`, and those that need no cluster. Absent for a node that has not been upgraded yet. */
   readonly problems?: NodeProblem[]
   readonly warnings?: string[]
+  readonly http2?: ReturnType<typeof http2Of>
 }
 
 const number = v.number()
@@ -48,6 +50,7 @@ const statusSchema = v.object({
       zone: v.string(),
       url: v.optional(v.string()),
       activity: v.optional(activitySchema),
+      http2: v.optional(v.pipe(v.picklist(['native', 'node']), v.description('What serves gRPC, if anything does'))),
       problems: v.optional(v.array(v.object({ kind: v.string(), text: v.string() }))),
       warnings: v.optional(
         v.pipe(v.array(v.string()), v.description('Settings that have no effect, and other warnings')),
@@ -83,6 +86,7 @@ function statusRoute(worker: WorkerContext, info: NodeInfo): Route {
     const own = healthOf(worker)?.problems ?? []
     return {
       activity: activityOf(families, worker.clock.now()),
+      http2: http2Of(families),
       hasFailed: families.some(
         ({ name, samples }) => /^orbit_store_(failed|damaged)$/.test(name) && samples[0].value > 0,
       ),
@@ -111,12 +115,12 @@ function statusRoute(worker: WorkerContext, info: NodeInfo): Route {
 type State = Omit<Status, 'version' | 'isCluster' | 'latencyBounds'>
 
 function standaloneState(reports: ReadonlyMap<string, Report>): State {
-  const [[id, { activity, hasFailed, problems = [], warnings }]] = reports
+  const [[id, { activity, http2, hasFailed, problems = [], warnings }]] = reports
   const isHung = problems.some(({ kind }) => kind === 'disk-hung')
   return {
     self: id,
     health: hasFailed || isHung ? 'failed' : problems.length > 0 ? 'degraded' : 'healthy',
-    nodes: [{ id, state: 'up', zone: '', activity, problems, warnings }],
+    nodes: [{ id, state: 'up', zone: '', activity, http2, problems, warnings }],
     shards: [],
   }
 }
@@ -155,6 +159,7 @@ async function clusterState(node: ClusterNode, info: NodeInfo, reports: Readonly
       state: stateOf(id, state === 'draining'),
       url: urls.get(id),
       activity: reports.get(id)?.activity,
+      http2: reports.get(id)?.http2,
       warnings: reports.get(id)?.warnings,
       problems: reports.get(id)?.problems ?? reports.get(id)?.condition?.problems.slice(),
     })),
