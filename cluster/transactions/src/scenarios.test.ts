@@ -27,7 +27,7 @@ test('a snapshot succeeds although a shard that looks at once stalls for 600 ms 
   context.after(() => scenario.close())
   for (const command of ['noise', 'delay pause 3']) await scenario.run(command)
   const limitsMs: number[] = []
-  while (limitsMs.length < 5) {
+  while (limitsMs.length < 4) {
     while (!(await scenario.run('snapshot S')).includes('pause'));
     limitsMs.push((scenario.sent('pause') as { limitMs: number }).limitMs)
     // An attempt ends at its limit. A longer wait would also keep back the next one's pause.
@@ -35,7 +35,13 @@ test('a snapshot succeeds although a shard that looks at once stalls for 600 ms 
     const events = await scenario.run('deliver')
     assert.equal(events.includes('close'), limitsMs.length === 4)
   }
-  assert.deepEqual(limitsMs, [80, 160, 320, 640, 80])
+  // The limit stays while attempts need it, and falls once one is quick.
+  await scenario.run('delay nothing')
+  while (limitsMs.length < 6) {
+    while (!(await scenario.run('snapshot S')).includes('pause'));
+    limitsMs.push((scenario.sent('pause') as { limitMs: number }).limitMs)
+  }
+  assert.deepEqual(limitsMs, [80, 160, 320, 640, 640, 80])
 })
 
 test('a part of a later round records the round, and not its keys', () => {

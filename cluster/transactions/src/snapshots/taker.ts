@@ -12,7 +12,7 @@
  * Invariants:
  * 1. A round starts only after every shard has answered the one before. So there is a moment at which all gates are closed,
  *    every decided transaction is applied, and no reply has shown a later write. The snapshot is the state at that moment.
- * 2. A caller gets the result of an attempt that began after it asked. All who wait share that attempt.
+ * 2. A caller gets revisions that the shards noted after it asked. All who wait share one attempt.
  * 3. No gate is paused unless every shard has just answered.
  * 4. After it has used the gates, the taker rests, so that they are open for most of the time.
  *
@@ -27,7 +27,7 @@ import type { Shard } from '@orbitkv/shard'
 import { lookMsMax } from './gate.ts'
 import { askAll, type SlotRevisions, type SnapshotMessage } from './messages.ts'
 
-/** A gate's time limit is that of this many rounds of `look`, or the minimum. Each attempt that runs out of time doubles it. */
+/** A gate's time limit is that of this many rounds of `look`, or the minimum. Each attempt that runs out of time at least doubles it. */
 const gateRounds = 3
 const gateMsMin = 80
 /** It is less than the time for which a request waits for the locks of a paused transaction. */
@@ -44,7 +44,8 @@ export class SnapshotTaker {
   readonly #shard: Shard
   readonly #idPrefix: string
   #count = 0
-  #doublings = 0
+  /** The least limit of the next attempt, by what the last one has shown. */
+  #learnedMs = 0
   #restUntilMs = 0
   #isRunning = false
   /** The callers of the attempt that is under way, and those of the next. */
@@ -90,19 +91,21 @@ export class SnapshotTaker {
   }
 
   async #attempt(): Promise<SlotRevisions | undefined> {
-    const map = this.#shard.router.slots
+    const { clock, router } = this.#shard
+    const map = router.slots
     const first = await this.#look(map)
     const second = await this.#look(map)
     const isQuiet = first.answers.every((revision, i) => revision !== undefined && revision === second.answers[i])
     if (isQuiet) return slotRevisionsOf(map, first.answers)
     // One of the rounds may have waited for a failover, which says nothing about the time of a commit.
-    const neededMs = Math.max(gateRounds * Math.min(first.ms, second.ms), gateMsMin)
-    const limitMs = Math.ceil(Math.min(neededMs * 2 ** this.#doublings, gateMsMax))
+    const neededMs = Math.max(gateRounds * Math.min(first.ms, second.ms), gateMsMin, this.#learnedMs)
+    const limitMs = Math.ceil(Math.min(neededMs, gateMsMax))
     if (this.#current === undefined) return undefined
-    if (limitMs < gateMsMax) this.#doublings++
+    this.#learnedMs = Math.max(2 * limitMs, gateRounds * Math.max(first.ms, second.ms))
     if (second.ms > limitMs) return undefined
+    const startedMs = clock.monotonic()
     const revisions = await this.#useGates(map, limitMs)
-    if (revisions !== undefined) this.#doublings = 0
+    if (revisions !== undefined) this.#learnedMs = Math.min(limitMs, 2 * (clock.monotonic() - startedMs))
     return revisions
   }
 
@@ -119,7 +122,13 @@ export class SnapshotTaker {
     const allAgree = async (message: SnapshotMessage): Promise<boolean> =>
       (await this.#round<boolean>(map, message, limitMs).catch(this.#failed))?.every(Boolean) === true
     const startedMs = clock.monotonic()
-    const isClosed = (await allAgree({ kind: 'pause', id, limitMs })) && (await allAgree({ kind: 'close', id }))
+    const isPaused = await allAgree({ kind: 'pause', id, limitMs })
+    // On slow machines an attempt outlasts the request that began it, and must serve the one that has replaced it.
+    if (isPaused && this.#current !== undefined) {
+      this.#next?.resolve(this.#current.promise)
+      this.#next = undefined
+    }
+    const isClosed = isPaused && (await allAgree({ kind: 'close', id }))
     const usedMs = Math.min(clock.monotonic() - startedMs, limitMs)
     const answers = await this.#round<number | undefined>(
       map,
