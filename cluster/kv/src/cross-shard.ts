@@ -78,6 +78,7 @@ export async function writeAcrossShards(
         checks,
         acknowledgement,
         timeoutMs: write.timeoutMs,
+        ticket: write.ticket,
         decide,
       })
   const { revision, deleted, failedCondition } = recorded ?? outcome!.value

@@ -193,6 +193,8 @@ export interface Write {
   readonly giveWayMs?: number
   /** How long the caller still waits. An older shard ignores it. */
   readonly timeoutMs?: number | undefined
+  /** If the write spans shards, its sender can withdraw it by this name. From cluster version 8. */
+  readonly ticket?: string | undefined
   readonly order?: Order | undefined
   /** From cluster version 8. A released client does not state it, so contests.ts guesses. */
   readonly intent?: Intent | undefined

@@ -3,6 +3,7 @@
 import { andThen, type Eventually, hasCode, orRejected } from '@orbitkv/base'
 import type { CallOptions, Router, SlotMap } from '@orbitkv/routing'
 import { CallOrigin } from '@orbitkv/routing'
+import { ticketFor } from '@orbitkv/transactions'
 import { failedOutcome, kvErrors } from './errors.ts'
 import { checkClaims, withClaims } from './indexes/updates.ts'
 import {
@@ -32,7 +33,7 @@ import { mergePages, slotOfKey, slotOfRange, slotOfRead, type Target, targetsOf 
 import { type Revisions, takeSnapshot } from './snapshot.ts'
 import { type StoredGrant, slotOfToken } from './tokens.ts'
 
-export interface SessionOptions extends Pick<CallOptions, 'consistency' | 'acknowledgement' | 'timeoutMs'> {
+export interface SessionOptions extends Pick<CallOptions, 'consistency' | 'acknowledgement' | 'timeoutMs' | 'job'> {
   /** What a read with `session` consistency must include. */
   readonly after?: Position | undefined
   /** The state that reads see, instead of the newest. */
@@ -46,6 +47,8 @@ export class KvSession {
   readonly #options: SessionOptions
   readonly #origin = CallOrigin.current
   readonly #seen = new Map<number, number>()
+  /** The errors of the shards that stayed down for as long as `#onceUp` waited. */
+  #failures: Map<number, unknown> | undefined
 
   constructor(router: Router, options: SessionOptions = {}) {
     this.#router = router
@@ -66,8 +69,9 @@ export class KvSession {
     const write = withClaims(given)
     const first = write.mutations.at(0) ?? write.conditions.at(0) ?? { key: new Uint8Array(0) }
     const key = 'key' in first ? first.key : 'range' in first ? first.range.gte : first.claimant
+    const ticket = ticketFor(this.#router, this.#options.job)
     const result = await this.#onShardOf(key, (to) =>
-      this.#callLeader<WriteResult>(to, { ...write, timeoutMs: to.timeoutMs }, isRepeatable(write)),
+      this.#callLeader<WriteResult>(to, { ...write, timeoutMs: to.timeoutMs, ticket }, isRepeatable(write)),
     )
     for (const [shard, revision] of result.revisions ?? []) this.#note(shard, revision)
     checkClaims(write, result)
@@ -92,20 +96,20 @@ export class KvSession {
   /** Runs independent requests of one key each, with one call per shard, in order within each. */
   batch(requests: readonly (Get | Write)[]): Promise<Outcome[]> {
     const slots = requests.map((one) => slotOfKey(one.kind === 'get' ? one.key : one.mutations[0].key))
-    return this.#perShard(requests, slots, (target, own) => this.#batchOn(target, own))
+    const run = (): Promise<Outcome[]> => this.#perShard(requests, slots, (target, own) => this.#batchOn(target, own))
+    return requests.every(({ kind }) => kind === 'get') ? this.#onceUp(slots, run) : run()
   }
 
   /** Like `batch`, but it returns no promise if one shard of this thread answers all the gets without waiting. */
   getAtOnce(gets: readonly Get[]): Eventually<Outcome[]> {
-    const { snapshot, timeoutMs } = this.#options
+    const { snapshot, timeoutMs, job } = this.#options
     const map = this.#router.slots
     const slots = gets.map(({ key }) => slotOfKey(key))
     const shard = map.shardOfSlot(slots[0] ?? 0)
-    if (snapshot !== undefined || slots.length === 0 || slots.some((slot) => map.shardOfSlot(slot) !== shard)) {
-      return this.batch(gets)
-    }
+    const isOfOneShard = slots.length > 0 && slots.every((slot) => map.shardOfSlot(slot) === shard)
+    if (snapshot !== undefined || !isOfOneShard || this.#router.down.has(shard)) return this.batch(gets)
     const { consistency, minRevision } = this.#readOptionsOf({ shard, slots }, gets)
-    const options = { consistency, minRevision, idempotent: true, slots, timeoutMs, origin: this.#origin }
+    const options = { consistency, minRevision, idempotent: true, slots, timeoutMs, origin: this.#origin, job }
     const request: KvRequest = { kind: 'batch', requests: gets }
     const reply = orRejected(() => this.#router.callAtOnce<Outcome[]>(shard, serviceName, request, options))
     const outcomes = andThen(reply, ({ value, revision }) => {
@@ -119,7 +123,7 @@ export class KvSession {
   /** Takes a snapshot of each shard that the gets need, and reads them at it. */
   getAtNewSnapshots(gets: readonly Get[]): Promise<Outcome<SnapshotRead>[]> {
     const slots = gets.map(({ key }) => slotOfKey(key))
-    return this.#perShard(gets, slots, async (target, own) => {
+    const read = async (target: TimedTarget, own: readonly Get[]): Promise<Outcome<SnapshotRead>[]> => {
       const map = this.#router.slots
       const request = {
         kind: 'revision',
@@ -136,7 +140,8 @@ export class KvSession {
       return outcomes.map((one) =>
         'error' in one ? one : { value: { snapshot, entry: one.value as Entry | undefined } },
       )
-    })
+    }
+    return this.#onceUp(slots, () => this.#perShard(gets, slots, read))
   }
 
   /**
@@ -176,7 +181,9 @@ export class KvSession {
 
   /** Versions from revision `at` backwards. */
   history(key: Uint8Array, limit: number, at?: number): Promise<Page<Version>> {
-    return this.#onShardOf(key, (target) => this.#read(target, { kind: 'history', key, limit, at }))
+    return this.#onceUp([slotOfKey(key)], () =>
+      this.#onShardOf(key, (target) => this.#read(target, { kind: 'history', key, limit, at })),
+    )
   }
 
   /**
@@ -288,10 +295,37 @@ export class KvSession {
 
   /** Calls the shard that owns `slot`, or all shards if `slot` is undefined. The call must be idempotent. */
   #onShards<Value>(slot: number | undefined, call: (target: TimedTarget) => Promise<Value>): Promise<Value[]> {
-    return this.#router.withSlotMap(
-      (map, timeoutMs) => Promise.all(targetsOf(map, slot).map(async (target) => call({ ...target, timeoutMs }))),
-      this.#options.timeoutMs,
+    return this.#onceUp(slot === undefined ? undefined : [slot], () =>
+      this.#router.withSlotMap(
+        (map, timeoutMs) => Promise.all(targetsOf(map, slot).map(async (target) => call({ ...target, timeoutMs }))),
+        this.#options.timeoutMs,
+      ),
     )
+  }
+
+  /**
+   * A read that has reserved memory gives it back while it waits for those of its shards that are known to be down. It reads
+   * the others only afterwards, so that it holds no replies meanwhile. Undefined `slots` stand for all.
+   */
+  #onceUp<Value>(slots: readonly number[] | undefined, read: () => Promise<Value>): Promise<Value> {
+    const { job, timeoutMs, consistency = 'strong' } = this.#options
+    const { down, slots: map } = this.#router
+    if (down.size === 0 || job?.waitWithoutMemory === undefined) return read()
+    const shards = [...down].filter(
+      (shard) => slots?.some((slot) => map.shardOfSlot(slot) === shard) ?? map.shards.includes(shard),
+    )
+    if (shards.length === 0) return read()
+    const failures = new Map<number, unknown>()
+    const readNothing = (shard: number): Promise<unknown> =>
+      this.#call(
+        { shard, slots: [], timeoutMs },
+        { kind: 'batch', requests: [] },
+        { consistency, idempotent: true },
+      ).catch((error) => failures.set(shard, error))
+    return job.waitWithoutMemory(Promise.all(shards.map(readNothing))).then(() => {
+      this.#failures = failures
+      return read()
+    })
   }
 
   #snapshotOf({ shard, slots }: Target): number | undefined {
@@ -326,6 +360,7 @@ export class KvSession {
     request: KvRequest,
     { consistency, minRevision, acknowledgement, idempotent }: CallOptions,
   ): Promise<Value> {
+    if (this.#failures?.has(shard)) throw this.#failures.get(shard)
     const { value, revision } = await this.#router.call<Value>(shard, serviceName, request, {
       consistency,
       minRevision,
@@ -334,6 +369,7 @@ export class KvSession {
       slots,
       timeoutMs,
       origin: this.#origin,
+      job: this.#options.job,
     })
     this.#note(shard, revision)
     return value

@@ -4,11 +4,14 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { Intake, placesDefault } from './intake.ts'
+import { Job } from './job.ts'
+import { Router } from './router.ts'
+import { SlotMap } from './slot-map.ts'
 
 const workMs = 2
 
 /** A worker that serves its requests one after another. */
-function startWorker({ keepsOrder = false } = {}) {
+function startWorker() {
   const clock = new SimulatedClock()
   const intake = new Intake(clock, { hasRoom: () => false })
   const counts = { started: 0, running: 0, runningMax: 0, forNobody: 0, leftMsMin: Infinity }
@@ -17,7 +20,7 @@ function startWorker({ keepsOrder = false } = {}) {
   async function request(connection: string, timeoutMs: number, onClose = (_: () => void) => {}) {
     const deadlineMs = clock.monotonic() + timeoutMs
     try {
-      const entry = await intake.enter({ connection, onClose, keepsOrder, timeoutMs: () => timeoutMs })
+      const entry = await intake.enter({ connection, onClose, timeoutMs: () => timeoutMs })
       counts.started++
       counts.leftMsMin = Math.min(counts.leftMsMin, entry.leftMs ?? timeoutMs)
       counts.runningMax = Math.max(counts.runningMax, ++counts.running)
@@ -50,6 +53,11 @@ function withLateTimers(clock: SimulatedClock, factor: number) {
     monotonic: { value: () => clock.monotonic() },
     turn: { value: () => clock.turn() },
   })
+}
+
+/** Its only shard is down. */
+function routerOf(clock: SimulatedClock): Router {
+  return new Router({ slots: SlotMap.even(1), locate: () => undefined }, clock)
 }
 
 test('ten times the capacity costs only the excess, and little is done for callers who have left', async () => {
@@ -97,8 +105,8 @@ test('one caller with a very long timeout does not hide the excess of the others
   await until(Promise.all(callers))
 })
 
-test('one caller with a very long timeout does not cut short a burst of ordered requests', async () => {
-  const { many, request, until } = startWorker({ keepsOrder: true })
+test('one caller with a very long timeout does not cut short a burst', async () => {
+  const { many, request, until } = startWorker()
   const capacity = 12_000 / workMs
   const [outcomes] = await until(Promise.all([many(3 * capacity, 'crowd', 12_000), request('patient', 300_000)]))
   const servedCount = outcomes.filter((outcome) => outcome === 'served').length
@@ -158,7 +166,7 @@ test('many callers of a slow disk keep their rate', async () => {
 
 test('requests that are stuck keep no others out, although other work keeps the worker busy', async () => {
   const clock = new SimulatedClock()
-  const intake = new Intake(withLateTimers(clock, 10))
+  const intake = new Intake(withLateTimers(clock, 10), { router: routerOf(clock) })
   for (let index = 0; index < placesDefault; index++) void intake.enter({ timeoutMs: () => 10_000 })
   let hasStarted = false
   void Promise.resolve(intake.enter({ timeoutMs: () => 10_000 })).then(() => (hasStarted = true))
@@ -177,47 +185,6 @@ test('callers who can all be served in time are not refused, although each waits
   }
   await until(Promise.all(Array.from({ length: 900 }, caller)))
   assert.deepEqual(outcomes, new Set(['served']))
-})
-
-test('the excess is refused only near its deadline, and is told not to come back for the rest of its time', async () => {
-  const { clock, intake, request, until } = startWorker()
-  const refusals: { waitedMs: number; waitMs: number }[] = []
-  async function caller(): Promise<void> {
-    const startedMs = clock.monotonic()
-    const outcome = await request('crowd', 12_000)
-    if (typeof outcome !== 'string') refusals.push({ waitedMs: clock.monotonic() - startedMs, ...outcome.details })
-  }
-  const callers: Promise<void>[] = []
-  while (callers.length < 24_000) {
-    callers.push(...Array.from({ length: 400 }, caller))
-    await clock.advanceSettling(100)
-  }
-  await until(clock.sleep(4500))
-  assert.ok(intake.waitingCount > 18_000, `${intake.waitingCount}`)
-  await until(Promise.all(callers))
-  assert.ok(refusals.length > 12_000, `${refusals.length}`)
-  const waits = refusals.map(({ waitedMs }) => waitedMs).sort((one, other) => one - other)
-  assert.ok(waits[0] >= 11_000 && waits.at(-1)! < 12_500, `${waits[0]} to ${waits.at(-1)} ms`)
-  // The client's own timeout is 15 s.
-  const retryCount = refusals.filter(({ waitedMs, waitMs }) => waitedMs + waitMs < 15_000).length
-  assert.ok(retryCount < refusals.length / 20, `${retryCount}`)
-  assert.equal(intake.waitingCount, 0)
-})
-
-test('requests that were passed over start after all, once nothing with more time waits', async () => {
-  const { clock, counts, many, until } = startWorker()
-  const ends: (() => void)[] = []
-  const early = many(1000, 'early', 4000)
-  await clock.advanceSettling(20)
-  // With so much time in the line, and so much work, the first crowd soon has too little time.
-  const late = many(30_000, 'late', 8000, (end) => void ends.push(end))
-  await until(clock.sleep(3100))
-  const startedCount = counts.started
-  for (const end of ends) end()
-  await until(late)
-  await until(early)
-  assert.ok(counts.started > startedCount + 100, `${counts.started - startedCount}`)
-  assert.ok(counts.forNobody <= placesDefault, `${counts.forNobody}`)
 })
 
 test('a long turn of the event loop does not let a whole burst in', () => {
@@ -258,12 +225,14 @@ for (const [burstMs, timeoutMs, attemptMs] of [
 
 test('on a busy worker, the requests of a shard that is down delay no others', async () => {
   const clock = new SimulatedClock()
-  const intake = new Intake(withLateTimers(clock, 3), { places: 512 })
+  const router = routerOf(clock)
+  const intake = new Intake(withLateTimers(clock, 3), { places: 512, router })
   const waits: number[] = []
   async function request(isStuck: boolean): Promise<void> {
-    const { leftMs = 4000, leave } = await intake.enter({ timeoutMs: () => 4000 })
+    const job = new Job()
+    const { leftMs = 4000, leave } = await intake.enter({ job, timeoutMs: () => 4000 })
     if (!isStuck) waits.push(4000 - leftMs)
-    await clock.sleep(isStuck ? leftMs : 5)
+    await (isStuck ? assert.rejects(router.call(0, 'any', undefined, { job, timeoutMs: leftMs })) : clock.sleep(5))
     leave()
   }
   for (let step = 0; step < 1000; step++) {

@@ -1,40 +1,32 @@
 /**
- * Holds back costly requests of one kind while the worker is overloaded. A request waits where it has arrived, so one that is
- * refused or abandoned has cost almost nothing. Connections take turns.
+ * Gives places to work of one kind, and holds back the rest in a line while the worker is overloaded. Work that waits has cost
+ * almost nothing and holds no lock. Connections take turns. overload-policy.ts makes the decisions.
+ *
+ * Work is `waiting`, then `running`, and possibly `stuck`, which goes on without a place.
  *
  * Invariants:
- * 1. A request waits only while many are in progress. The limit grows for as long as the worker has room, and a request that many
- *    have overtaken stops counting. So requests that wait for a lock, a disk or another node keep no others out.
- * 2. The requests of a connection start in the order in which they arrived, apart from those that give way in the line.
- *    One with `keepsOrder` never starts once it has given way.
+ * 1. Work waits only while all places are taken, or behind earlier work.
+ * 2. Work never starts after it was refused, after its deadline, or after its caller has gone.
+ * 3. The work of a connection starts in the order in which it arrived.
  */
 
+import { assert } from '@orbitkv/base'
 import type { Clock, Timer } from '@orbitkv/runtime'
-import { timeoutMsDefault } from './router.ts'
+import { routingErrors } from './errors.ts'
+import { Job } from './job.ts'
+import { isOnTime, isSlow, isStuck, placesUntilTick, sweepMs, tickMs } from './overload-policy.ts'
+import { type Router, timeoutMsDefault } from './router.ts'
 import { type Waiter, WaitingLine } from './waiting-line.ts'
 
 export const placesDefault = 128
-/** At each tick that finds room, the limit grows by this share of the places. */
-const growthShare = 1 / 8
-const tickMs = 5
-const sweepMs = 250
-/** The busy share is a mean over about this time. */
-const busyWindowMs = 100
-/** If no request has ended for this time, it is other work that keeps the worker busy. */
-const stuckMs = 500
-/** A request stops counting once this many have overtaken it, and it has run for this time and this multiple of the mean. */
-const overtakersMin = 32
-const overtakenMs = 250
-const overtakenFactor = 4
 
 export interface IntakeOptions {
-  /** This many requests run whatever the load is. */
+  /** This many places exist whatever the load is. */
   readonly places?: number
-  /**
-   * By default, a worker has room while its event loop is mostly on time, which it learns only once a request waits. The limit
-   * then also grows while the running requests are stuck.
-   */
+  /** There are more while this is true. By default, a worker has room while its event loop is on time. */
   readonly hasRoom?: () => boolean
+  /** Probes the shards that slow work awaits. Leave it out if the work goes on to another line, where a wait is no fault. */
+  readonly router?: Router
 }
 
 export interface IntakeEntry {
@@ -47,6 +39,10 @@ export interface IntakeEntry {
 export interface Arrival extends Pick<Waiter, 'keepsOrder'> {
   /** Requests with the same value share their turns. */
   readonly connection?: unknown
+  /** What the work passes to the router. */
+  readonly job?: Job | undefined
+  /** How many places it takes. Default: 1. */
+  readonly weight?: number
   /** It is called only for a request that waits. */
   timeoutMs(): number | undefined
   /** Registers what to call once the client has gone, if the request need not run then. */
@@ -54,43 +50,45 @@ export interface Arrival extends Pick<Waiter, 'keepsOrder'> {
 }
 
 interface Run {
-  /** How many requests started before it. */
-  readonly index: number
-  readonly startedMs: number
+  readonly job: Job
+  readonly weight: number
 }
 
 export class Intake {
   readonly #clock: Clock
   readonly #places: number
-  readonly #line: WaitingLine<Waiter>
-  readonly #hasRoom: () => boolean
-  /** A given `hasRoom` knows better which requests are stuck. */
-  readonly #detectsStuck: boolean
-  /** The requests that have started and still count, oldest first. */
-  readonly #runs = new Set<Run>()
-  #startCount = 0
+  readonly #line: WaitingLine<Waiter & Run>
+  readonly #hasRoom: IntakeOptions['hasRoom']
+  readonly #router: IntakeOptions['router']
+  /** The work that has a place, each with the function that notes its end. */
+  readonly #runs = new Map<Run, () => void>()
   /** By connection. It includes the requests that have left the line, and start in the next turn. */
   readonly #unstarted = new Map<unknown, number>()
-  #running = 0
-  #runningMax: number
+  /** The sum of the weights of `#runs`. */
+  #taken = 0
+  #limit: number
   #timer: Timer | undefined
   #sweepAtMs = 0
-  /** When a request last ended, or the only running one started. */
-  #movedMs = 0
-  /** The share of the time by which the ticks have been late. */
-  #busyShare = 1
+  /** By shard: when the probe that is under way was sent. */
+  readonly #probes = new Map<number, number>()
 
-  constructor(clock: Clock, { places = placesDefault, hasRoom }: IntakeOptions = {}) {
+  constructor(clock: Clock, { places = placesDefault, hasRoom, router }: IntakeOptions = {}) {
     this.#clock = clock
     this.#places = places
-    this.#runningMax = places
-    this.#line = new WaitingLine(clock, places, true)
-    this.#hasRoom = hasRoom ?? (() => this.#busyShare < 1 / 2)
-    this.#detectsStuck = hasRoom === undefined
+    this.#limit = places
+    this.#line = new WaitingLine(clock, places)
+    this.#hasRoom = hasRoom
+    this.#router = router
   }
 
+  /** It includes the work whose refusal is still to be sent. */
   get waitingCount(): number {
     return this.#line.unansweredCount
+  }
+
+  /** Whether any work waits for a place. */
+  get hasLine(): boolean {
+    return this.#line.length > 0
   }
 
   holdsBack(connection: unknown): boolean {
@@ -99,63 +97,80 @@ export class Intake {
 
   /** Returns a promise only if the request waits. Fails with `routing.overloaded`. */
   enter(arrival: Arrival): IntakeEntry | Promise<IntakeEntry> {
-    const isFirst = this.#line.length === 0 && !this.holdsBack(arrival.connection)
-    if (!isFirst || (this.#running >= this.#runningMax && !this.#hasRoom())) return this.#wait(arrival)
-    this.#running++
-    return { leave: this.#started() }
+    const { job = new Job(), weight = 1 } = arrival
+    const run = { job, weight }
+    const isFirst = !this.hasLine && !this.holdsBack(arrival.connection)
+    if (!isFirst || (this.#taken >= this.#limit && !this.#hasRoom?.())) return this.#wait(arrival, run)
+    this.#start(run)
+    return { leave: () => this.#leave(run) }
   }
 
-  async #wait(arrival: Arrival): Promise<IntakeEntry> {
-    const { connection, keepsOrder } = arrival
+  /** Fails the waiting work for which `errorOf` returns an error, and frees the places of such work that runs. */
+  dismiss(errorOf: (job: Job) => Error | undefined): void {
+    this.#line.dismiss(({ job }) => errorOf(job))
+    for (const run of this.#runs.keys()) if (errorOf(run.job) !== undefined) this.#release(run)
+  }
+
+  async #wait(arrival: Arrival, { job, weight }: Run): Promise<IntakeEntry> {
+    const { connection } = arrival
     const deadlineMs = this.#clock.monotonic() + (arrival.timeoutMs() ?? timeoutMsDefault)
-    const waiter = { deadlineMs, group: connection, keepsOrder }
+    const waiter = { deadlineMs, group: connection, job, weight }
     const turn = this.#line.join(waiter)
+    let isClosed = false
+    job.isPaused = true
     this.#count(connection, 1)
-    arrival.onClose?.(() => this.#line.refuse(waiter))
+    arrival.onClose?.(() => {
+      isClosed = true
+      this.#line.refuse(waiter)
+    })
     this.#startWaiting()
     this.#scheduleTick()
     try {
       await turn
     } finally {
       this.#count(connection, -1)
+      job.isPaused = false
     }
-    return { leftMs: Math.max(1, Math.floor(deadlineMs - this.#clock.monotonic())), leave: this.#started() }
+    // A turn of the event loop has passed since it left the line.
+    job.progressMs = this.#clock.monotonic()
+    const leftMs = Math.floor(deadlineMs - job.progressMs)
+    if (leftMs > 0 && !isClosed) return { leftMs, leave: () => this.#leave(waiter) }
+    this.#release(waiter)
+    throw routingErrors.overloaded({ max: this.#places })
   }
 
   #count(connection: unknown, change: number): void {
     const count = (this.#unstarted.get(connection) ?? 0) + change
+    assert(count >= 0, 'work leaves the line once')
     if (count > 0) this.#unstarted.set(connection, count)
     else this.#unstarted.delete(connection)
   }
 
-  /** Returns the function that frees the place. */
-  #started(): () => void {
-    const noteEnd = this.#line.noteStart()
-    const run = { index: this.#startCount++, startedMs: this.#clock.monotonic() }
-    this.#runs.add(run)
-    if (this.#running === 1) this.#movedMs = run.startedMs
-    return () => {
-      if (!this.#runs.delete(run)) return
-      this.#movedMs = this.#clock.monotonic()
-      this.#running--
-      noteEnd()
-      this.#startWaiting()
-    }
+  #start(run: Run): void {
+    this.#runs.set(run, this.#line.noteStart())
+    this.#taken += run.weight
+    run.job.progressMs = this.#clock.monotonic()
+    run.job.onStuck = () => this.#release(run)
   }
 
-  /** Under overload all requests are slow. One that many later ones have overtaken by far waits for something else. */
-  #releaseOvertaken(nowMs: number): void {
-    const slowMs = Math.max(overtakenMs, overtakenFactor * this.#line.meanRunMs)
-    for (const run of this.#runs) {
-      const overtakerCount = this.#startCount - run.index - this.#runs.size
-      if (overtakerCount < overtakersMin || nowMs - run.startedMs < slowMs) return
-      this.#runs.delete(run)
-      this.#running--
-    }
+  /** Stuck work says nothing about the time that other work takes, so its end is not noted. */
+  #leave(run: Run): void {
+    this.#runs.get(run)?.()
+    this.#release(run)
+  }
+
+  #release(run: Run): void {
+    if (!this.#runs.delete(run)) return
+    this.#taken -= run.weight
+    assert(this.#taken >= this.#runs.size, 'all running work has a place')
+    this.#startWaiting()
   }
 
   #startWaiting(): void {
-    while (this.#line.length > 0 && this.#running < this.#runningMax && this.#line.startNext()) this.#running++
+    while (this.hasLine && this.#taken < this.#limit) {
+      const run = this.#line.startNext()
+      if (run !== undefined) this.#start(run)
+    }
   }
 
   #scheduleTick(): void {
@@ -165,23 +180,42 @@ export class Intake {
 
   #tick(scheduledMs: number): void {
     const nowMs = this.#clock.monotonic()
-    const elapsedMs = Math.max(tickMs, nowMs - scheduledMs)
-    this.#busyShare += (1 - tickMs / elapsedMs - this.#busyShare) * Math.min(1, elapsedMs / busyWindowMs)
+    const hasRoom = this.#hasRoom?.() ?? isOnTime(nowMs - scheduledMs)
+    this.#limit = placesUntilTick({ places: this.#places, taken: this.#taken, hasRoom })
     if (nowMs >= this.#sweepAtMs) {
       this.#sweepAtMs = nowMs + sweepMs
       this.#line.refuseLate()
+      if (this.#router !== undefined) this.#probeSlowWork(this.#router, nowMs)
     }
-    if (this.#detectsStuck) this.#releaseOvertaken(nowMs)
-    // Long turns of the event loop make requests seem stuck too. So that only raises the limit, by one step in each turn.
-    const seemsStuck = this.#detectsStuck && nowMs - this.#movedMs > stuckMs
-    const wanted = this.#hasRoom() || seemsStuck ? this.#running + growthShare * this.#places : this.#runningMax / 2
-    this.#runningMax = Math.max(this.#places, wanted)
     this.#startWaiting()
     this.#timer = undefined
-    if (this.waitingCount > 0 || this.#running >= this.#places) this.#scheduleTick()
-    else {
-      this.#busyShare = 1
-      this.#runningMax = this.#places
+    if (this.waitingCount > 0 || this.#taken >= this.#places) this.#scheduleTick()
+    else this.#limit = this.#places
+  }
+
+  #probeSlowWork(router: Router, nowMs: number): void {
+    for (const shard of this.#probes.keys()) this.#releaseStuck(router, shard, false)
+    for (const run of this.#runs.keys()) {
+      if (!isSlow(run.job.idleMs(nowMs))) continue
+      const { blockers } = run.job
+      // Work that awaits no shard cannot be waiting for a shard's processor.
+      if (blockers.length === 0) this.#release(run)
+      for (const shard of blockers) if (!this.#probes.has(shard)) void this.#probe(router, shard, nowMs)
+    }
+  }
+
+  async #probe(router: Router, shard: number, sentMs: number): Promise<void> {
+    this.#probes.set(shard, sentMs)
+    const isAnswered = await router.probe(shard)
+    this.#releaseStuck(router, shard, isAnswered)
+    this.#probes.delete(shard)
+  }
+
+  #releaseStuck(router: Router, shard: number, isAnswered: boolean): void {
+    const nowMs = this.#clock.monotonic()
+    const probe = { isAnswered, ageMs: nowMs - this.#probes.get(shard)!, silentMs: nowMs - router.heardMs(shard) }
+    for (const run of this.#runs.keys()) {
+      if (isStuck(run.job.idleMs(nowMs), probe) && run.job.blockers.includes(shard)) this.#release(run)
     }
   }
 }

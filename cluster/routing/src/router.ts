@@ -9,6 +9,7 @@ import { awaited, type Clock } from '@orbitkv/runtime'
 import type { Acknowledgement, Call, Consistency, Locator, Reply } from './call.ts'
 import { clusterVersionMax, clusterVersions } from './cluster-version.ts'
 import { routingErrors } from './errors.ts'
+import type { Job } from './job.ts'
 import { CallOrigin } from './origin.ts'
 import type { SlotMap } from './slot-map.ts'
 
@@ -34,6 +35,8 @@ export interface CallOptions {
   readonly isTimed?: boolean | undefined
   /** The request that the call's times are added to. Default: `CallOrigin.current`. */
   readonly origin?: CallOrigin | undefined
+  /** The work that awaits the call. Once it is abandoned, the call ends as at its timeout instead of making another attempt. */
+  readonly job?: Job | undefined
 }
 
 export const timeoutMsDefault = 10_000
@@ -53,6 +56,8 @@ export class Router {
   /** What every node can read; see cluster-version.ts. A cluster node sets it, and it may rise at any time. */
   clusterVersion: number = clusterVersionMax
   readonly #clock: Clock
+  readonly #down = new Set<number>()
+  readonly #heardMs = new Map<number, number>()
 
   constructor(locator: Locator, clock: Clock) {
     this.locator = locator
@@ -65,6 +70,27 @@ export class Router {
 
   get slots(): SlotMap {
     return this.locator.slots
+  }
+
+  /** The shards for which an attempt has found no reachable leader, and whose leader has not answered since. */
+  get down(): ReadonlySet<number> {
+    return this.#down
+  }
+
+  /** When the shard last answered a call that has a job. */
+  heardMs(shard: number): number {
+    return this.#heardMs.get(shard) ?? Number.NEGATIVE_INFINITY
+  }
+
+  /**
+   * Resolves to whether the shard's leader answers. The probe is an empty inquiry, which every release understands. It takes
+   * the same way as other calls and waits for the same commit, but for no lock.
+   */
+  probe(shard: number): Promise<boolean> {
+    return this.call(shard, 'transactions', { kind: 'inquire', ids: [] }, { idempotent: true }).then(
+      () => true,
+      (error: unknown) => hasCode(error, 'routing.no_such_service'),
+    )
   }
 
   /** Fails with the service's error, `routing.unavailable`, `routing.timeout` or `routing.outcome_unknown`. */
@@ -99,8 +125,9 @@ export class Router {
   #follow<Value>(call: Call, options: CallOptions, started?: Promise<Reply>): Promise<Reply<Value>> {
     const { shard, consistency } = call
     const { timeoutMs = timeoutMsDefault, idempotent = consistency !== 'strong' } = options
-    const { origin = CallOrigin.current } = options
+    const { origin = CallOrigin.current, job } = options
     const progress: Progress = { attemptsInDoubt: 0, isExpired: false, started }
+    job?.noteCall(shard, this.#clock.monotonic())
     return new Promise((resolve, reject) => {
       const expire = (): void => {
         const mayHaveRun = progress.attemptsInDoubt > 0
@@ -114,12 +141,15 @@ export class Router {
       CallOrigin.within(undefined, () => this.#send(call, idempotent, options, progress)).then(
         (reply) => {
           timer.cancel()
+          job?.noteReply(shard, this.#clock.monotonic())
           if (reply === undefined) return expire()
+          if (job !== undefined) this.#heardMs.set(shard, job.progressMs)
           if (reply.times !== undefined) origin?.add(reply.times)
           resolve(reply as Reply<Value>)
         },
         (error: unknown) => {
           timer.cancel()
+          job?.noteReply(shard, this.#clock.monotonic())
           reject(error)
         },
       )
@@ -154,8 +184,8 @@ export class Router {
   }
 
   async #send(call: Call, idempotent: boolean, options: CallOptions, progress: Progress): Promise<Reply | undefined> {
-    const { repeatedRequest: repeated, mayRepeat } = options
-    for (let attempt = 0; !progress.isExpired; attempt++) {
+    const { repeatedRequest: repeated, mayRepeat, job } = options
+    for (let attempt = 0; !progress.isExpired && !(attempt > 0 && job?.isAbandoned); attempt++) {
       // A read that a replica refused goes straight to the leader; without a leader, replicas are tried again.
       const replica = call.consistency !== 'strong' && attempt % 2 === 0 ? 'any' : 'leader'
       const started = attempt === 0 ? progress.started : undefined
@@ -164,14 +194,22 @@ export class Router {
         progress.attemptsInDoubt++
         try {
           const isRepeated = progress.attemptsInDoubt > 1 && repeated !== undefined
-          return await endpoint.call(isRepeated ? { ...call, request: repeated } : call, isRepeatable(call, options))
+          const reply = await endpoint.call(
+            isRepeated ? { ...call, request: repeated } : call,
+            isRepeatable(call, options),
+          )
+          if (this.#down.size > 0 && replica === 'leader') this.#down.delete(call.shard)
+          return reply
         } catch (error) {
           if (wasNotRun(error)) progress.attemptsInDoubt--
           else if (progress.attemptsInDoubt > 1 && isRefusal(error)) throw refusedInDoubt(error)
           else if (!idempotent || !hasCode(error, 'routing.outcome_unknown') || mayRepeat?.() === false) throw error
         }
       }
-      if (replica === 'leader') await this.#clock.sleep(backoffMs(attempt, backoffMsMin, backoffMsMax))
+      if (replica !== 'leader') continue
+      this.#down.add(call.shard)
+      job?.onStuck?.()
+      await this.#clock.sleep(backoffMs(attempt, backoffMsMin, backoffMsMax))
     }
     return undefined
   }

@@ -1,46 +1,25 @@
 /**
- * The work that waits for a place on an overloaded worker. Groups take turns, and each group's work starts in arrival order.
+ * The work that waits for a place on an overloaded worker. Groups take turns. overload-policy.ts decides what is refused.
  *
- * Invariant: nothing starts after its deadline. Work that would probably miss it gives way to work that has more time, and may
- * thus be overtaken by later work of its group, as it would be by a refusal and a retry.
+ * Invariants: the work of a group leaves for its places in arrival order, and never after its deadline or its refusal.
  */
 
+import { assert } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import { routingErrors } from './errors.ts'
+import { isLate, lengthMax, meanWith, pauseMs, refusalsPerTurn } from './overload-policy.ts'
 
 export interface Waiter {
   /** On the monotonic clock. */
   readonly deadlineMs: number
   readonly group?: unknown
-  /** It must not start after later work of its group, so it is refused as soon as it gives way. */
+  /** @deprecated All work keeps its order. */
   readonly keepsOrder?: boolean | undefined
 }
 
 interface Turn extends PromiseWithResolvers<void> {
-  readonly spareMs: number
+  readonly timeoutMs: number
 }
-
-const lengthMax = 65_536
-/** The weight of the newest work in the mean running time. */
-const meanWeight = 1 / 64
-/** In a line with an excess, work starts only if it may take this many times the mean. */
-const runFactor = 2
-/**
- * While the line is clearly longer than anybody waits, work needs this share of its time to start. Otherwise all of it would
- * start at the last moment, and reach callers who have just given up.
- */
-const spareShare = 1 / 4
-/** Work with this share of the longest time in the line is as well placed as any. */
-const nearlyShare = 0.8
-const excessFactor = 1.25
-/** A client that is asked to wait past its own timeout gives up at once, and its caller would come back all the sooner. */
-const waitMsMax = 8000
-/** Clients give most attempts this timeout, and have time for several. A longer one is nearly all the time that they have. */
-const attemptMs = 4000
-/** The timeout of a client's write by default. Work of others that has more time does not hide an excess from such work. */
-const usualTimeoutMs = 12_000
-/** Refusals come in thousands, and their callers must not block the event loop. */
-const refusalsPerTurn = 256
 
 export class WaitingLine<Work extends Waiter> {
   length = 0
@@ -48,32 +27,22 @@ export class WaitingLine<Work extends Waiter> {
   readonly #places: number
   /** No group is empty, and the one that was served last comes last. */
   readonly #groups = new Map<unknown, Map<Work, Turn>>()
-  /** The excess whose refusal is not due yet. It starts only if the line empties in time. */
-  readonly #passedOver = new Map<Work, Turn>()
-  readonly #delaysRefusals: boolean
   readonly #refused: ((error: Error) => void)[] = []
-  /** While `#refused` includes work that was passed over: the pause that keeps it from returning with too little time. */
-  #waitMsMin = 0
-  #latestDeadlineMs = 0
   #lastJoinMs = 0
   #meanRunMs = 0
   #endCount = 0
   /** How many pieces of work end while one runs, with it included. */
   #meanEndsPerRun = 0
 
-  /**
-   * `places` is the limit that refusals name. With `delaysRefusals`, the excess is refused only near its deadline. Its clients
-   * would otherwise send it again, with too little time left.
-   */
-  constructor(clock: Clock, places: number, delaysRefusals = false) {
-    this.#delaysRefusals = delaysRefusals
+  /** `places` is the limit that refusals name. The third argument has no effect, and is kept for older callers. */
+  constructor(clock: Clock, places: number, _delaysRefusals = false) {
     this.#clock = clock
     this.#places = places
   }
 
-  /** Unlike `length`, this includes the work that only awaits its refusal. */
+  /** Unlike `length`, this includes the work whose refusal is still to be sent. */
   get unansweredCount(): number {
-    return this.length + this.#passedOver.size + this.#refused.length
+    return this.length + this.#refused.length
   }
 
   get meanRunMs(): number {
@@ -84,9 +53,9 @@ export class WaitingLine<Work extends Waiter> {
   join(work: Work): Promise<void> {
     if (this.unansweredCount >= lengthMax) throw this.#refusal(lengthMax)
     this.#lastJoinMs = this.#clock.monotonic()
-    const spareMs = spareShare * (work.deadlineMs - this.#lastJoinMs)
-    const turn = Object.assign(Promise.withResolvers<void>(), { spareMs })
-    this.#add(work, turn)
+    const turn = Object.assign(Promise.withResolvers<void>(), { timeoutMs: work.deadlineMs - this.#lastJoinMs })
+    this.#groups.set(work.group, (this.#groups.get(work.group) ?? new Map()).set(work, turn))
+    this.length++
     return turn.promise
   }
 
@@ -94,8 +63,9 @@ export class WaitingLine<Work extends Waiter> {
   startNext(): Work | undefined {
     const nowMs = this.#clock.monotonic()
     for (const [work, turn] of this.#all()) {
-      if (this.#isLate(work, turn, nowMs)) this.#drop(work, turn, nowMs)
+      if (this.#isLate(work, turn, nowMs)) this.refuse(work)
       else {
+        assert(work.deadlineMs > nowMs, 'nothing starts after its deadline')
         // It starts in a later turn. Otherwise work that fails at once could drain the whole line in this one.
         void this.#clock.turn().then(this.#take(work)?.resolve)
         const rest = this.#groups.get(work.group)
@@ -103,6 +73,7 @@ export class WaitingLine<Work extends Waiter> {
         return work
       }
     }
+    assert(this.length === 0, 'a line has only the work of its groups')
     return undefined
   }
 
@@ -111,31 +82,20 @@ export class WaitingLine<Work extends Waiter> {
     const startedMs = this.#clock.monotonic()
     const endCount = this.#endCount
     return () => {
-      this.#meanRunMs += (this.#clock.monotonic() - startedMs - this.#meanRunMs) * meanWeight
-      this.#meanEndsPerRun += (++this.#endCount - endCount - this.#meanEndsPerRun) * meanWeight
+      this.#meanRunMs = meanWith(this.#meanRunMs, this.#clock.monotonic() - startedMs)
+      this.#meanEndsPerRun = meanWith(this.#meanEndsPerRun, ++this.#endCount - endCount)
     }
   }
 
   refuseLate(): void {
     const nowMs = this.#clock.monotonic()
-    for (const [work, turn] of this.#all()) if (this.#isLate(work, turn, nowMs)) this.#drop(work, turn, nowMs)
-    const hasNoOther = this.length === 0
-    for (const [work, turn] of this.#passedOver) {
-      const leftMs = work.deadlineMs - nowMs
-      if (leftMs <= turn.spareMs / 4) this.refuse(work)
-      else if (hasNoOther && leftMs > this.#meanRunMs && this.#passedOver.delete(work)) this.#add(work, turn)
-    }
+    for (const [work, turn] of this.#all()) if (this.#isLate(work, turn, nowMs)) this.refuse(work)
   }
 
   /** Does nothing if the work no longer waits. */
   refuse(work: Work): void {
-    const turn = this.#take(work) ?? this.#passedOver.get(work)
-    if (turn === undefined) return
-    // A client has about the spare time left for a retry, which succeeds if the line ends before that.
-    if (this.#passedOver.delete(work) && this.#backlogMs > turn.spareMs) {
-      this.#waitMsMin = Math.max(0, turn.spareMs / spareShare - attemptMs) / 2
-    }
-    if (this.#refused.push(turn.reject) === 1) void this.#sendRefusals()
+    const turn = this.#take(work)
+    if (turn !== undefined && this.#refused.push(turn.reject) === 1) void this.#sendRefusals()
   }
 
   /** Fails the work for which `errorOf` returns an error. */
@@ -146,62 +106,30 @@ export class WaitingLine<Work extends Waiter> {
     }
   }
 
-  #add(work: Work, turn: Turn): void {
-    this.#groups.set(work.group, (this.#groups.get(work.group) ?? new Map()).set(work, turn))
-    this.#latestDeadlineMs = Math.max(this.length++ > 0 ? this.#latestDeadlineMs : 0, work.deadlineMs)
-  }
-
-  #drop(work: Work, turn: Turn, nowMs: number): void {
-    if (this.#delaysRefusals && work.keepsOrder !== true && this.#hasExcess(turn, nowMs)) {
-      this.#take(work)
-      this.#passedOver.set(work, turn)
-    } else this.refuse(work)
-  }
-
   async #sendRefusals(): Promise<void> {
     do {
       await this.#clock.turn()
       const error = this.#refusal(this.#places)
       for (const reject of this.#refused.splice(0, refusalsPerTurn)) reject(error)
     } while (this.#refused.length > 0)
-    this.#waitMsMin = 0
   }
 
-  /** The mean time between the ends of two pieces of work. */
-  get #meanGapMs(): number {
-    return this.#meanRunMs / this.#meanEndsPerRun || 0
-  }
-
+  /** Refused work counts, since its callers may come back. */
   get #backlogMs(): number {
-    return this.#meanGapMs * this.unansweredCount
+    return (this.#meanRunMs / this.#meanEndsPerRun || 0) * this.unansweredCount
   }
 
   *#all(): Iterable<[Work, Turn]> {
     for (const group of this.#groups.values()) yield* group
   }
 
-  /** The most time that any work in the line has left, apart from work that is more patient than this one and than usual. */
-  #longestMs({ spareMs }: Turn, nowMs: number): number {
-    const patienceMs = Math.max(usualTimeoutMs, spareMs / spareShare)
-    return Math.min(this.#lastJoinMs + patienceMs, this.#latestDeadlineMs) - nowMs
+  #isLate({ deadlineMs }: Work, { timeoutMs }: Turn, nowMs: number): boolean {
+    const line = { runMs: this.#meanRunMs, backlogMs: this.#backlogMs, quietMs: nowMs - this.#lastJoinMs }
+    return isLate({ timeoutMs, leftMs: deadlineMs - nowMs }, line)
   }
 
-  #hasExcess(turn: Turn, nowMs: number): boolean {
-    return this.#backlogMs > excessFactor * this.#longestMs(turn, nowMs)
-  }
-
-  /** If nobody in the line has time to spare, as at the end of a burst, a refusal would help nobody. */
-  #isLate({ deadlineMs }: Work, turn: Turn, nowMs: number): boolean {
-    const longestMs = this.#longestMs(turn, nowMs)
-    const runMs = this.#meanRunMs
-    const neededMs = this.#hasExcess(turn, nowMs) ? Math.max(runFactor * runMs, turn.spareMs) : runMs
-    return deadlineMs - nowMs <= Math.max(0, Math.min(neededMs, nearlyShare * longestMs))
-  }
-
-  /** Clients pause for `waitMs` before they try again, or give up, so a long line is not also flooded with retries. */
   #refusal(max: number): Error {
-    const waitMs = Math.max(this.#waitMsMin, this.#backlogMs / 2)
-    return routingErrors.overloaded({ max, waitMs: Math.min(Math.ceil(waitMs), waitMsMax) })
+    return routingErrors.overloaded({ max, waitMs: pauseMs({ backlogMs: this.#backlogMs }) })
   }
 
   #take(work: Work): Turn | undefined {

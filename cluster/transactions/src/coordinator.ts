@@ -11,7 +11,7 @@ import { assert } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
 import { type Acknowledgement, type Reply, routingErrors } from '@orbitkv/routing'
 import { loadAndRun, runInBackground, type Shard } from '@orbitkv/shard'
-import { type Admission, admissionOf, Place } from './admission.ts'
+import { type Admission, admissionOf, type Place } from './admission.ts'
 import type { PreparedParts } from './participant.ts'
 import { type Decision, type Message, type Outcome, type Plan, type Step, serviceName, type Vote } from './protocol.ts'
 import {
@@ -57,17 +57,9 @@ export class Coordinator {
     }
   }
 
-  async run<Work, VoteValue, Value, Result>(plan: Plan<Work, VoteValue, Value>): Promise<Outcome<Value, Result>> {
+  run<Work, VoteValue, Value, Result>(plan: Plan<Work, VoteValue, Value>): Promise<Outcome<Value, Result>> {
     const id = `${this.#idPrefix}.${(++this.#count).toString(36)}`
-    const place = new Place(this.#shard, plan.parts.size + (plan.checks?.size ?? 0), plan.timeoutMs)
-    const admitted = this.#admission.enter(place)
-    try {
-      if (admitted !== undefined) await admitted
-      this.#shard.signal.throwIfAborted()
-      return await this.#run(id, plan, place)
-    } finally {
-      this.#admission.leave(place)
-    }
+    return this.#admission.run(this.#shard, plan, (place) => this.#run(id, plan, place))
   }
 
   async #run<Work, VoteValue, Value, Result>(
@@ -84,6 +76,8 @@ export class Coordinator {
     this.#known.add(id)
     try {
       const votes = (await transaction.collectVotes()) as Vote<VoteValue>[]
+      // Its caller has gone, and may have written its other keys again while it waited.
+      if (place.isWithdrawn && place.hasWaitedForLock) throw routingErrors.unavailable({ shard: this.#shard.id })
       const { prepared, checked } = transaction
       const participants = [...prepared.keys()]
       const decide = (): 'paused' | undefined => {
@@ -127,13 +121,16 @@ export class Coordinator {
     return ids.filter((id) => !this.#known.has(id))
   }
 
+  withdraw(ticket: string): void {
+    this.#admission.withdraw(ticket)
+  }
+
   stop(): void {
     this.#admission.dismiss(this.#shard)
   }
 
   tick(): void {
     const { clock } = this.#shard
-    this.#admission.tick()
     if (this.#applied.length > 0) runInBackground(this.#shard, this, () => this.#forgetApplied())
     if (this.#unsent.length === 0 || clock.monotonic() < this.#retryAtMs) return
     this.#retryAtMs = clock.monotonic() + retryMs
@@ -149,11 +146,9 @@ export class Coordinator {
     const { id, revision, participants } = decided
     assert(this.#known.has(id), 'a decided transaction is not reported as aborted')
     const message: Message = { kind: 'commit', id, revision }
-    const options = { idempotent: true, acknowledgement: level === 'all' ? level : 'quorum' } as const
-    const send = (shard: number): Promise<Reply<Step<Result>>> => {
-      const reply = this.#shard.router.call<Step<Result>>(shard, serviceName, message, options)
-      return place?.awaits(shard, reply) ?? reply
-    }
+    const options = { idempotent: true, acknowledgement: level === 'all' ? level : 'quorum', job: place } as const
+    const send = (shard: number): Promise<Reply<Step<Result>>> =>
+      this.#shard.router.call(shard, serviceName, message, options)
     try {
       await this.#shard.sync()
       const replies = await Promise.all(participants.map(send))

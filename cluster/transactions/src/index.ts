@@ -1,6 +1,6 @@
 /** Two-phase commit across shards, snapshots of all shards, and consistent cuts for backups and replicas. */
 
-export { hasRoomForTransactions } from './admission.ts'
+export { hasRoomForTransactions, ticketFor } from './admission.ts'
 export { abortUndecided, consistentCut, resolveTransactions } from './cut.ts'
 export { transactionErrors } from './errors.ts'
 export type { Ask, Decision, Outcome, Part, Participant, Plan, Vote } from './protocol.ts'

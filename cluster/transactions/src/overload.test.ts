@@ -1,14 +1,16 @@
 /** More transactions than a worker can run. Each message takes the same share of one simulated processor. */
 
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
 import { type TestContext, test } from 'node:test'
 import { putChange } from '@orbitkv/engine'
 import { logConfig, openLogEngine } from '@orbitkv/engine-log'
-import { type Call, Router, SlotMap } from '@orbitkv/routing'
+import { type Call, Job, Router, SlotMap } from '@orbitkv/routing'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { type Shard, ShardHost } from '@orbitkv/shard'
 import { EngineStore, storeConfig } from '@orbitkv/store'
-import { coordinate, transactionService } from './index.ts'
+import { encode } from '@orbitkv/transport'
+import { coordinate, ticketFor, transactionService } from './index.ts'
 
 const slots = SlotMap.even(4)
 const messageMs = 1
@@ -21,12 +23,13 @@ interface Request {
   readonly key: string
   readonly shards: readonly number[]
   readonly timeoutMs: number
+  readonly ticket: string | undefined
 }
 
 function writer(shard: Shard) {
   const apply = (key: string, records = []) =>
     void shard.store.owner.write([putChange(0, Buffer.from(key), Buffer.from('x')), ...records])
-  const call = ({ key, shards, timeoutMs }: Request) =>
+  const call = ({ key, shards, timeoutMs, ticket }: Request) =>
     coordinate(shard, {
       service: 'writer',
       parts: new Map(
@@ -34,6 +37,7 @@ function writer(shard: Shard) {
       ),
       acknowledgement: 'quorum',
       timeoutMs,
+      ticket,
       decide: (_, records) => ({ isCommitted: true, value: apply(key, records as never) }),
     })
   return { vote: () => ({ canCommit: true, value: 0 }), apply, call }
@@ -64,11 +68,18 @@ async function startWorker(t: TestContext) {
     host.attach(id, store)
   }
   /** Resolves to `committed` or the code of the error. */
-  const write = (shards: number[], timeoutMs: number, key = `${++lastId}`): Promise<string> =>
-    router.call(shards[0], 'writer', { key, shards, timeoutMs }, { timeoutMs }).then(
-      () => 'committed',
-      ({ code }) => code,
-    )
+  const write = (shards: number[], timeoutMs: number, job?: Job): Promise<string> =>
+    router
+      .call(
+        shards[0],
+        'writer',
+        { key: `${++lastId}`, shards, timeoutMs, ticket: ticketFor(router, job) },
+        { timeoutMs, job },
+      )
+      .then(
+        () => 'committed',
+        ({ code }) => code,
+      )
   async function until<Value>(promise: Promise<Value>): Promise<Value> {
     let isDone = false
     void promise.finally(() => (isDone = true))
@@ -76,7 +87,7 @@ async function startWorker(t: TestContext) {
     return promise
   }
   const applied = (): number => host.shard(3)!.store.owner.count(0)
-  return { clock, host, down, write, until, applied }
+  return { clock, router, host, down, write, until, applied }
 }
 
 test('overload costs only the excess, and little is done for callers who have left', async (t) => {
@@ -124,4 +135,45 @@ test('a shard that hands over its role sends its waiting transactions to the nex
   assert.equal(applied(), 342)
   host.attach(0, store)
   assert.deepEqual([new Set(await until(Promise.all(writes))), applied()], [new Set(['committed']), 800])
+})
+
+test('a transaction whose caller has gone leaves the line, and one that has started runs to its end', async (t) => {
+  const { write, until, applied } = await startWorker(t)
+  const jobs = Array.from({ length: 1000 }, () => new Job())
+  const writes = jobs.map((job) => write([0, 3], 10_000, job))
+  for (const job of [jobs[0], jobs[999]]) job.abandon()
+  const outcomes = await until(Promise.all(writes))
+  assert.deepEqual([outcomes[0], outcomes[999], applied()], ['committed', 'routing.overloaded', 999])
+})
+
+for (const locked of [0, 3]) {
+  test(`a transaction whose caller has gone while it waited for a lock on shard ${locked} does not commit`, async (t) => {
+    const { clock, host, write, until, applied } = await startWorker(t)
+    const unlock = host.shard(locked)!.locks.take([slots.lastSlotOf(locked)])
+    const job = new Job()
+    const writes = [write([0, 3], 10_000, job), write([0, 3], 10_000, new Job())]
+    await until(clock.sleep(100))
+    job.abandon()
+    await until(clock.sleep(100))
+    unlock()
+    assert.deepEqual([...(await until(Promise.all(writes))), applied()], ['routing.unavailable', 'committed', 1])
+  })
+}
+
+test('a withdrawal has its golden bytes', async (t) => {
+  const { router, write, until } = await startWorker(t)
+  const calls = t.mock.method(router, 'call').mock
+  const job = new Job()
+  const written = write([0, 3], 1000, job)
+  job.abandon()
+  await until(written)
+  const sent = calls.calls.map((call) => Object(call.arguments[2])).find(({ kind }) => kind === 'withdraw')
+  const golden = readFileSync(new URL('../../../fixtures/cluster-v8/withdraw.bin', import.meta.url))
+  assert.deepEqual(encode({ ...sent, ticket: 'a.1' }), golden)
+})
+
+test('no ticket is issued until every node knows how to withdraw a transaction', async (t) => {
+  const { router } = await startWorker(t)
+  router.clusterVersion = 7
+  assert.equal(ticketFor(router, new Job()), undefined)
 })

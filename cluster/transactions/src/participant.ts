@@ -73,8 +73,10 @@ export class PreparedParts {
     const had = earlier?.part.slots ?? []
     const known = new Set(had === 'all' ? [] : had)
     const added = slots === 'all' ? slots : [...new Set(slots)].filter((slot) => !known.has(slot))
+    let hasWaited = false
     if (earlier === undefined || (had !== 'all' && added.length > 0)) {
-      if (!message.mayWait && !locks.isFree(added, keys)) return undefined
+      hasWaited = !locks.isFree(added, keys)
+      if (!message.mayWait && hasWaited) return undefined
       const unlockAdded = message.mayWait ? await locks.acquire(added, keys) : locks.take(added, keys)
       const part: Prepared = { ...message, slots: added === 'all' ? added : [...known, ...added], chunks: 0 }
       const unlock = (): void => {
@@ -83,7 +85,7 @@ export class PreparedParts {
       }
       this.#held.set(id, { state: 'reserved', part, unlock, sinceMs: earlier?.sinceMs ?? clock.monotonic() })
     }
-    if (work === undefined) return { canCommit: true, value: undefined }
+    if (work === undefined) return { canCommit: true, value: undefined, ...(hasWaited && { hasWaited }) }
     return loadAndRun(this.#shard, () => participantOf(this.#shard, service).vote(work))
   }
 
@@ -109,10 +111,12 @@ export class PreparedParts {
     }
     const { locks } = this.#shard
     if (this.#held.has(message.id)) await this.#endEarlierRound(message)
-    if (message.mayWait === false && !locks.isFree(message.slots, message.keys)) return undefined
+    const hasWaited = !locks.isFree(message.slots, message.keys)
+    if (message.mayWait === false && hasWaited) return undefined
     const unlock = await locks.acquire(message.slots, message.keys)
     try {
-      return await loadAndRun(this.#shard, () => this.#vote(message, unlock))
+      const step = await loadAndRun(this.#shard, () => this.#vote(message, unlock))
+      return hasWaited ? { ...step, value: { ...step.value, hasWaited } } : step
     } catch (error) {
       if (!this.#held.has(message.id)) unlock()
       throw error

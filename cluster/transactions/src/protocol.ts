@@ -21,6 +21,8 @@ export interface Vote<Value = unknown> {
   readonly value: Value
   /** The vote depends on a time that the shard's log has not reached, so a check must become a part. */
   readonly mustLog?: boolean
+  /** The shard adds this if the part has waited for a lock. An older coordinator ignores it. */
+  readonly hasWaited?: boolean
   /**
    * Replaces the part's work from now on. Locks keep no key from expiring, so a vote adds whatever `apply` could not read
    * again. It stays on the voter's shard.
@@ -67,6 +69,8 @@ export interface Plan<Work, VoteValue, Value> {
   readonly acknowledgement: Acknowledgement
   /** How long the caller waits. A transaction that has to queue for most of that time is refused. Default: no limit. */
   readonly timeoutMs?: number | undefined
+  /** From `ticketFor`, on the worker where the request has arrived. */
+  readonly ticket?: string | undefined
   /**
    * For work that depends on what other shards hold; cluster version 5. It runs once the slots of `parts` are locked, and
    * returns the work to prepare instead, by shard. A shard that it leaves out was only read, and logs nothing.
@@ -120,6 +124,8 @@ export type Message =
   | { readonly kind: 'release'; readonly id: string; readonly round: number }
   /** To a coordinator, which returns the ids that will never commit. */
   | { readonly kind: 'inquire'; readonly ids: readonly string[] }
+  /** To a coordinator: the caller of this transaction has gone. Cluster version 8. */
+  | { readonly kind: 'withdraw'; readonly ticket: string }
 
 /** The reply to `prepare`, `check` and `commit`. `revision` includes what the step wrote. */
 export interface Step<Value> {

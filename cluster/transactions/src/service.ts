@@ -88,6 +88,8 @@ class TransactionService implements Service<Message | SnapshotMessage> {
         return this.#parts.abort(message)
       case 'inquire':
         return this.coordinator.aborted(message.ids)
+      case 'withdraw':
+        return this.coordinator.withdraw(message.ticket)
       case 'snapshot':
         return this.#taker.take()
       case 'look':

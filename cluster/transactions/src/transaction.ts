@@ -190,6 +190,7 @@ export class Transaction {
     const message: Prepare = { ...this.#fieldsOf(part, mayWait), kind: 'prepare' }
     const isReserved = this.#reserved.has(shard)
     const step = await this.#lock<Step<Vote>>(shard, isReserved ? { ...message, isReserved } : message, part)
+    if (step?.value.hasWaited) this.#place.hasWaitedForLock = true
     if (step?.value.canCommit) this.prepared.set(shard, step.revision)
     return step?.value
   }
@@ -198,7 +199,10 @@ export class Transaction {
   async #lockOwn(part: Part, mayWait: boolean): Promise<Vote | undefined> {
     const { locks } = this.#shard
     const keys = this.#isParallel ? part.keys : undefined
-    if (!mayWait && !locks.isFree(part.slots, keys)) return undefined
+    if (!locks.isFree(part.slots, keys)) {
+      if (!mayWait) return undefined
+      this.#place.hasWaitedForLock = true
+    }
     this.#unlockOwn = await locks.acquire(part.slots, keys)
     return loadAndRun(this.#shard, () => {
       const vote = participantOf(this.#shard, this.#plan.service).vote(part.work)
@@ -246,6 +250,7 @@ export class Transaction {
     const isReserved = this.#reserved.has(shard)
     const message: Reserve = { ...this.#fieldsOf(part, mayWait), kind: 'reserve', isReserved, mayWait }
     const vote = await this.#lock<Vote>(shard, message, part)
+    if (vote?.hasWaited) this.#place.hasWaitedForLock = true
     if (vote !== undefined) this.#reserved.add(shard)
     return vote
   }
@@ -272,9 +277,9 @@ export class Transaction {
   }
 
   async #send<Value>(shard: number, message: Prepare | Reserve | Check, part: Part): Promise<Reply<Value>> {
-    const options = { slots: ownedSlotsOf(part), idempotent: message.kind === 'check' }
+    const options = { slots: ownedSlotsOf(part), idempotent: message.kind === 'check', job: this.#place }
     try {
-      return await this.#place.awaits(shard, this.#shard.router.call<Value>(shard, serviceName, message, options))
+      return await this.#shard.router.call<Value>(shard, serviceName, message, options)
     } catch (error) {
       // Whether or not the part was prepared, the transaction aborts, so its outcome is known.
       throw lostReplyCodes.some((code) => hasCode(error, code)) ? routingErrors.unavailable({ shard }) : error

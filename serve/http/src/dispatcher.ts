@@ -7,7 +7,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { type RequestRecord, slowHttpWords } from '@orbitkv/access'
 import { andThen, assert, type Eventually, OrbitError, orRejected, second } from '@orbitkv/base'
-import type { Arrival, Intake, IntakeEntry } from '@orbitkv/routing'
+import { type Arrival, type Intake, type IntakeEntry, Job } from '@orbitkv/routing'
 import { type Clock, TimeSlice } from '@orbitkv/runtime'
 import type { RequestHead } from '@orbitkv/wire'
 import { RegExpRouter } from 'hono/router/reg-exp-router'
@@ -113,7 +113,7 @@ export class Dispatcher {
     if (target === undefined) return this.#notFound(path)
     const { route } = target
     const startedMs = clock.monotonic()
-    const request = new RouteRequest(this, target.template, path, incoming, new TimeSlice(clock, incoming.login))
+    const request = new RouteRequest(this, target, path, incoming, new TimeSlice(clock, incoming.login))
     const finish = (outgoing: Outgoing): Outgoing => {
       if (route.isAudited === true) request.authenticated?.audit(route.name, outcomeOf(outgoing.status), path)
       const durationMs = clock.monotonic() - startedMs
@@ -190,7 +190,8 @@ export class Dispatcher {
       connection,
       keepsOrder: line === ordered,
       timeoutMs: () => request.entry?.leftMs ?? timeoutOf(target, incoming.url),
-      onClose: (end) => incoming.onClose(end),
+      job: request.job,
+      onClose: (end) => (request.job === undefined ? incoming.onClose(end) : request.job.onAbandon(end)),
     })
     const runIn = (own: Intake): Eventually<Outgoing> =>
       andThen(own.enter(arrivalAt(own)), async (entry) => {
@@ -288,6 +289,8 @@ export class Dispatcher {
   }
 }
 
+type Release = () => void
+
 /** Makes a listing, which is a GET with a `limit`, or another large read wait until there is memory for its reply. */
 function withRoom(route: Route, request: RouteRequest, serve: () => Eventually<Handled>): Eventually<Handled> {
   const client = request.authenticated?.client
@@ -296,14 +299,25 @@ function withRoom(route: Route, request: RouteRequest, serve: () => Eventually<H
   const large = isListing || (route.hasLargeReply?.(request) ?? false)
   if (large === false) return serve()
   const { limit = Number.POSITIVE_INFINITY, timeout } = request.query as { limit?: number; timeout?: number }
-  const reserved = client.room.reserve(client, large === true ? limit : large, timeout)
+  const reserve = (): Eventually<Release> => client.room.reserve(client, large === true ? limit : large, timeout)
+  const reserved = reserve()
   // It may wait long for clients that do not read, and the memory limits how many run then.
   if (reserved instanceof Promise) request.entry?.leave()
-  return andThen(reserved, async (release) => {
+  return andThen(reserved, async (first) => {
+    let release: Release | undefined = first
+    const { job } = request
+    if (job !== undefined) {
+      job.waitWithoutMemory = async (wait) => {
+        release?.()
+        release = undefined
+        await wait
+        release = await reserve()
+      }
+    }
     try {
       return await serve()
     } finally {
-      release()
+      release?.()
     }
   })
 }
@@ -371,24 +385,34 @@ class RouteRequest implements ApiRequest {
   authenticated: Caller | undefined
   record: RequestRecord | undefined
   entry: IntakeEntry | undefined
-  readonly #template: readonly string[]
+  #job: Job | undefined
+  readonly #target: Target
   readonly #incoming: Incoming
   readonly #dispatcher: Dispatcher
 
-  constructor(dispatcher: Dispatcher, template: readonly string[], path: string, incoming: Incoming, slice: TimeSlice) {
+  constructor(dispatcher: Dispatcher, target: Target, path: string, incoming: Incoming, slice: TimeSlice) {
     const { method, headers } = incoming
     this.#dispatcher = dispatcher
     this.#incoming = incoming
     this.slice = slice
     this.isHead = method === 'HEAD'
     this.headers = headers
-    this.#template = template
+    this.#target = target
     this.path = path
   }
 
   get url(): string {
     const { href, url, headers } = this.#incoming
     return href ?? `http://${headers.host ?? 'localhost'}${url}`
+  }
+
+  /** A stream needs `onClose` for itself, which takes only one function. */
+  get job(): Job | undefined {
+    if (this.#job !== undefined || this.#target.route.reply === 'events') return this.#job
+    const job = new Job()
+    this.#job = job
+    this.#incoming.onClose(() => job.abandon())
+    return job
   }
 
   get caller(): Caller {
@@ -403,7 +427,7 @@ class RouteRequest implements ApiRequest {
   param(name: string): Buffer {
     const { path } = this
     let start = 0
-    for (const segment of this.#template) {
+    for (const segment of this.#target.template) {
       const slash = path.indexOf('/', start)
       if (segment[0] === '{') {
         if (segment === `{${name}+}`) return percentDecode(path.slice(start))

@@ -4,7 +4,7 @@
  */
 
 import type { IncomingHttpHeaders } from 'node:http'
-import type { Intake } from '@orbitkv/routing'
+import type { Intake, Job } from '@orbitkv/routing'
 import type { TimeSlice } from '@orbitkv/runtime'
 import type { RequestHead } from '@orbitkv/wire'
 import * as v from 'valibot'
@@ -24,6 +24,8 @@ export interface ApiRequest<Query = unknown, Body = unknown> {
   readonly replyHeaders: Record<string, string>
   /** The connection's share of the time for long work. */
   readonly slice: TimeSlice
+  /** For the calls to shards. It is abandoned once the client has gone. A stream has none. */
+  readonly job?: Job | undefined
   /** The percent-decoded bytes of a path parameter. */
   param(name: string): Buffer
   /** Opens another route's stream for the same sender. The data of its events is JSON text, and a refusal is an `error` event. */

@@ -60,12 +60,13 @@ interface CallQuery {
 
 export type CallRequest = ApiRequest<CallQuery>
 
-export function sessionOptionsOf({ query, headers }: CallRequest): SessionOptions {
+export function sessionOptionsOf({ query, headers, job }: CallRequest): SessionOptions {
   const token = headers['orbit-session']
   return {
     consistency: query.consistency,
     acknowledgement: query.ack,
     timeoutMs: query.timeout,
+    job,
     after: token ? parseSession(String(token)) : undefined,
     snapshot: query.snapshot === undefined ? undefined : parsePosition(query.snapshot, 'snapshot'),
   }

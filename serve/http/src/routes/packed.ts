@@ -132,7 +132,7 @@ function writeRoute(router: Router): Route {
     headers: { 'Orbit-Sequence': 'CLIENT.LANE.SEQUENCE; repeated writes with it return their first results' },
     body: rawBody,
     reply: 'bytes',
-    intake: new Intake(router.clock, { places: writePlaces }),
+    intake: new Intake(router.clock, { places: writePlaces, router }),
     keepsOrder: true,
     async handle(request) {
       requireUpgradedCluster(router)

@@ -66,7 +66,7 @@ function rangeRoute(router: Router): Route {
     }),
     headers: sessionHeader,
     reply: v.object({ entries: v.array(entrySchema), cursor: v.nullable(v.string()) }),
-    intake: new Intake(router.clock),
+    intake: new Intake(router.clock, { router }),
     async handle(request) {
       const { cursor, limit, reverse, keysOnly, match } = request.query
       if (match !== undefined && !keysOnly) throw httpErrors.bad_request({ problem: 'match needs keysOnly' })
@@ -113,7 +113,7 @@ function packedScanRoute(router: Router): Route {
     body: rawBody as never,
     unpack: (body) => unpack(router, body),
     reply: 'bytes',
-    intake: new Intake(router.clock),
+    intake: new Intake(router.clock, { router }),
     hasLargeReply: ({ body }) => entriesOf(body),
     async handle(request) {
       const { caller, body: operations } = request
@@ -190,7 +190,7 @@ function snapshotRoute(router: Router): Route {
     summary: 'Get a token for reading one state of all shards',
     query: v.strictObject({ ...callQuery, ...boundFields, time: v.optional(queryInteger(0, timeMsMax)) }),
     reply: v.object({ snapshot: v.string(), whole: v.optional(v.boolean()), retry: v.optional(v.boolean()) }),
-    intake: new Intake(router.clock),
+    intake: new Intake(router.clock, { router }),
     async handle(request) {
       const { caller, query } = request
       caller.authorize('orbit.at')

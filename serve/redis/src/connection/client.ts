@@ -148,6 +148,8 @@ export class Client implements Session, GateClient, ReplySlotClient {
   #isDraining = false
   #onDrained: (() => void) | undefined
   #isReadPaused = false
+  #wasReset = false
+  #onReset: (() => void) | undefined
 
   constructor(
     id: number,
@@ -200,6 +202,12 @@ export class Client implements Session, GateClient, ReplySlotClient {
 
   get isClosed(): boolean {
     return this.#phase === 'closed'
+  }
+
+  /** Registers what to call if the connection ends with an error. After an orderly close, its commands still have to run. */
+  onReset(end: () => void): void {
+    if (this.#wasReset) end()
+    else this.#onReset = end
   }
 
   get user(): User {
@@ -439,6 +447,8 @@ export class Client implements Session, GateClient, ReplySlotClient {
 
   #closed(error: Error | undefined): void {
     this.#reach('closed')
+    this.#wasReset = error !== undefined
+    if (this.#wasReset) this.#onReset?.()
     this.followed?.end()
     this.order?.drop()
     this.#dropBacklog()

@@ -5,7 +5,7 @@
 
 import { Random } from '@orbitkv/base'
 import type { Change } from '@orbitkv/engine'
-import { type Acknowledgement, type Call, routingErrors } from '@orbitkv/routing'
+import { type Call, routingErrors } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
 import { loadAndRun, type Shard, sweepKeys } from '@orbitkv/shard'
 import { checkSize, coordinate, type Part, type Participant, type Vote } from '@orbitkv/transactions'
@@ -28,7 +28,7 @@ import {
 } from '../workers/shard-messages.ts'
 import type { PartRunner } from './part-runner.ts'
 import type { RedisShard } from './redis-shard.ts'
-import { Rehearsal } from './rehearsal.ts'
+import { Rehearsal, type Terms } from './rehearsal.ts'
 import { type Trial, Trials } from './trials.ts'
 
 /**
@@ -71,10 +71,9 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
 
   call(request: RedisRequest, { acknowledgement }: Call): Promise<ExecResult | KeyState | undefined> {
     if (request.kind === 'await') return this.#await(request)
-    const { work, timeoutMs } = request
-    return request.kind === 'exec'
-      ? this.#exec(work, acknowledgement, timeoutMs)
-      : this.#rehearse(work, acknowledgement, timeoutMs)
+    const { work, timeoutMs, ticket } = request
+    const terms = { acknowledgement, timeoutMs, ticket }
+    return request.kind === 'exec' ? this.#exec(work, terms) : this.#rehearse(work, terms)
   }
 
   vote(work: Work | PieceWork): Vote<Refusal | Trial> {
@@ -130,24 +129,24 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
    * A handover cannot wait for other shards. It need not either: an undecided transaction can no longer commit here, and a
    * decided one has its replies, which the shard holds until the decision has committed.
    */
-  #rehearse(work: Work, acknowledgement: Acknowledgement, timeoutMs: number | undefined): Promise<ExecResult> {
+  #rehearse(work: Work, terms: Terms): Promise<ExecResult> {
     const rehearsal = new Rehearsal(this.#trials, work, this.#random.uint32())
     return new Promise((resolve, reject) => {
       const end = (error: unknown): void => {
         if (rehearsal.result === undefined) reject(error)
-        else if (acknowledgement !== 'all') resolve(rehearsal.result)
+        else if (terms.acknowledgement !== 'all') resolve(rehearsal.result)
         else reject(routingErrors.outcome_unknown({ reason: 'not every shard has confirmed the transaction yet' }))
       }
       const interrupt = (): void => end(routingErrors.not_leader({ shard: this.#shard.id }))
       this.#interrupts.add(interrupt)
       void rehearsal
-        .run(acknowledgement, timeoutMs)
+        .run(terms)
         .then(resolve, end)
         .then(() => this.#interrupts.delete(interrupt))
     })
   }
 
-  async #exec(whole: Work, acknowledgement: Acknowledgement, timeoutMs: number | undefined): Promise<ExecResult> {
+  async #exec(whole: Work, terms: Terms): Promise<ExecResult> {
     const hosted = this.#hosted
     const { id } = hosted
     const division = new Division(whole, hosted.router.slots, id, this.#runner.find)
@@ -162,8 +161,7 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
     const outcome = await coordinate<Work, Refusal, Refusal, Uint8Array[]>(hosted, {
       service: serviceName,
       parts,
-      acknowledgement,
-      timeoutMs,
+      ...terms,
       decide: (votes, records, work) => {
         if (records !== undefined) own = this.apply(work, records)
         return { isCommitted: records !== undefined, value: votes.at(-1)?.value }

@@ -10,9 +10,9 @@
  */
 
 import type { Change } from '@orbitkv/engine'
-import type { Acknowledgement, SlotMap } from '@orbitkv/routing'
+import type { SlotMap } from '@orbitkv/routing'
 import { type LockedKeys, loadAndRun, unknownRevision } from '@orbitkv/shard'
-import { type Ask, coordinate, type Decision, type Part } from '@orbitkv/transactions'
+import { type Ask, coordinate, type Decision, type Part, type Plan } from '@orbitkv/transactions'
 import { rehearsalMsMax } from '../config.ts'
 import { lockedKeysOfWork } from '../workers/locked-keys.ts'
 import { slotOfText, slotsOfKeys } from '../workers/routed-keys.ts'
@@ -25,6 +25,9 @@ import { type Trial, type Trials, writesOf } from './trials.ts'
 const futileRoundsMax = 128
 /** After this many starts that found a slot taken, a transaction locks whole shards, so that the next start is its last. */
 const startsMax = 8
+
+/** What the sender of a transaction has asked for. */
+export type Terms = Pick<Plan<unknown, unknown, unknown>, 'acknowledgement' | 'timeoutMs' | 'ticket'>
 
 export class Rehearsal {
   /** Set once the transaction is decided. */
@@ -53,13 +56,12 @@ export class Rehearsal {
     this.#slots = new Set([...declared, ...work.watched.map(([name]) => slotOfText(name.slice(1)))])
   }
 
-  async run(acknowledgement: Acknowledgement, timeoutMs?: number): Promise<ExecResult> {
+  async run(terms: Terms): Promise<ExecResult> {
     for (let starts = 1; ; starts++) {
       const { results } = await coordinate<PieceWork | undefined, Trial, undefined, unknown>(this.#trials.hosted, {
         service: serviceName,
         parts: this.#partsOf(this.#slots),
-        acknowledgement,
-        timeoutMs,
+        ...terms,
         explore: (ask) => this.#explore(ask),
         decide: (_, records) => this.#finish?.(records!) ?? { isCommitted: false, value: undefined },
       })

@@ -5,7 +5,7 @@ import { type TestContext, test } from 'node:test'
 import { Random } from '@orbitkv/base'
 import { Router } from '@orbitkv/routing'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
-import type { TestClient } from '../server/server-suite.ts'
+import { TestClient } from '../server/server-suite.ts'
 import { startTestWorkers, type TestWorkersOptions } from './workers-suite.ts'
 
 async function start(context: TestContext, options: TestWorkersOptions = {}) {
@@ -180,5 +180,33 @@ for (const durability of ['always', 'none'] as const) {
       assert.equal(await sumOf(await after.connect(1), 2000), 0, `seed ${seed}`)
       await after.close()
     }
+  })
+}
+
+// The crowd's transactions have three places each in the admission, which the intake fills before it holds any back.
+for (const [crowdSize, line] of [
+  [342, 'the admission'],
+  [700, 'the intake'],
+] as const) {
+  test(`an MSET that waits in ${line} runs after a close of its connection, but not after a reset`, async (context) => {
+    const { workers, keys, client } = await start(context)
+    const { network, listeningServers, pass } = workers
+    const connect = async (host: string) =>
+      new TestClient(await network.host(host).connect(listeningServers[0].address), pass)
+    const connecting = Promise.all(['reset', 'closed', ...Array(crowdSize).fill('crowd')].map(connect))
+    await pass(100)
+    const [reset, closed, ...crowd] = await connecting
+    const pairOf = (name: string): string[] => [workers.keyOf(0, name), workers.keyOf(1, name)]
+    const release = workers.stores[1].owner.holdLaterReplies!()!
+    for (const one of crowd) one.send(`MSET ${keys[0]} 1 ${keys[1]} 1\r\n`)
+    await pass(30)
+    for (const [name, one] of Object.entries({ reset, closed })) one.send(`MSET ${pairOf(name).join(' old ')} old\r\n`)
+    await pass(30)
+    network.cut('reset')
+    closed.connection.end()
+    await pass(30)
+    release()
+    await pass(10_000)
+    assert.equal(flat(await client.call('MGET', ...pairOf('reset'), ...pairOf('closed'))), '*4 $-1 $-1 old old')
   })
 }

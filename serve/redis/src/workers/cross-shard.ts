@@ -5,8 +5,8 @@
 
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
-import { clusterVersions, Intake, type Reply, routingErrors } from '@orbitkv/routing'
-import { hasRoomForTransactions } from '@orbitkv/transactions'
+import { clusterVersions, Intake, Job, type Reply, routingErrors } from '@orbitkv/routing'
+import { hasRoomForTransactions, ticketFor } from '@orbitkv/transactions'
 import { systemUser } from '../access/built-in-users.ts'
 import { isOn, rehearsalMsMax } from '../config.ts'
 import type { Client, ClientCall } from '../connection/client.ts'
@@ -169,27 +169,30 @@ export class CrossShardRequests {
     // The caller must outwait a rehearsal, and its last round and commit, or it would deny a write that follows.
     const mayRunLong = !placement.isCluster || work.commands.some(([name]) => /^eval/i.test(name))
     const runMs = this.spansShards && mayRunLong ? 2 * rehearsalMsMax(limits) : 0
-    const entered = this.#intake.enter({ timeoutMs: () => limits.clusterTimeoutMs + runMs })
+    const job = new Job()
+    client.onReset?.(() => job.abandon())
+    const timeoutMs = (): number => limits.clusterTimeoutMs + runMs
+    const entered = this.#intake.enter({ job, timeoutMs, onClose: (end) => job.onAbandon(end) })
     const { leave } = entered instanceof Promise ? await entered : entered
     try {
-      return await this.#send(client, slot, work, runMs)
+      return await this.#send(client, slot, work, runMs, job)
     } finally {
       leave()
     }
   }
 
   /** A transaction that was aborted because a shard lost its leader is sent again, until the cluster timeout. */
-  async #send(client: Sender, slot: number, work: Work, runMs: number): Promise<ExecResult> {
+  async #send(client: Sender, slot: number, work: Work, runMs: number, job: Job): Promise<ExecResult> {
     const { placement, limits, clock } = this.#options
     const router = placement.router!
-    const options = { acknowledgement: client.acknowledgement, timeoutMs: limits.clusterTimeoutMs, runMs }
+    const options = { acknowledgement: client.acknowledgement, timeoutMs: limits.clusterTimeoutMs, runMs, job }
     const timeoutMs = options.timeoutMs + runMs
-    const request = { kind: this.spansShards ? 'rehearse' : 'exec', work } as const
+    const request = { kind: this.spansShards ? 'rehearse' : 'exec', work, ticket: ticketFor(router, job) } as const
     for (const deadlineMs = clock.monotonic() + limits.clusterTimeoutMs; ; await clock.sleep(retryMs)) {
       try {
         const { value, revision } = await (client.shard === undefined
           ? router.callSlot<ExecResult>(slot, serviceName, { ...request, timeoutMs }, options)
-          : this.#callLaneShard(client.shard, request, client))
+          : this.#callLaneShard(client.shard, request, client, job))
         client.revisions?.set(router.slots.shardOfSlot(slot), revision)
         for (const [shard, its] of value.revisions ?? []) client.revisions?.set(shard, its)
         return value
@@ -205,9 +208,12 @@ export class CrossShardRequests {
     { id: shard, isStopped }: LocalShard,
     request: RedisRequest,
     { acknowledgement }: Sender,
+    job: Job,
   ): Promise<Reply<ExecResult>> {
     if (isStopped) throw new NotRun()
-    const host = this.#options.placement.router!.locator.locate(shard, 'leader')!
+    const { placement, clock } = this.#options
+    const host = placement.router!.locator.locate(shard, 'leader')!
+    job.noteCall(shard, clock.monotonic())
     try {
       return (await host.call({
         shard,
@@ -220,6 +226,8 @@ export class CrossShardRequests {
     } catch (error) {
       const hasMoved = hasCode(error, 'routing.not_leader') || hasCode(error, 'routing.wrong_shard')
       throw hasMoved ? routingErrors.unavailable({ shard }) : error
+    } finally {
+      job.noteReply(shard, clock.monotonic())
     }
   }
 

@@ -42,7 +42,8 @@ export interface ForwarderOptions {
 export type Sender = Pick<
   Client,
   'database' | 'protocol' | 'acknowledgement' | 'user' | 'revisions' | 'isClosed' | 'shard'
->
+> &
+  Partial<Pick<Client, 'onReset'>>
 
 export interface Request {
   readonly shard: number

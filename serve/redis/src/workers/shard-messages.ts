@@ -77,6 +77,8 @@ export type RedisRequest =
       readonly work: Work
       /** How long the sender waits. */
       readonly timeoutMs?: number
+      /** The name by which the sender can withdraw it. From cluster version 8. */
+      readonly ticket?: string | undefined
     }
   | Await
 

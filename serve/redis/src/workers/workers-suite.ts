@@ -42,6 +42,7 @@ export interface TestWorkers {
   /** The servers that accept clients, by worker. */
   readonly listeningServers: readonly RedisServer[]
   readonly log: string[]
+  readonly network: SimulatedNetwork
   connect(worker?: number): Promise<TestClient>
   pass(ms: number): Promise<void>
   /** Returns a key with this prefix that hashes to the shard. */
@@ -146,6 +147,7 @@ export async function startTestWorkers(options: TestWorkersOptions = {}): Promis
     stores,
     listeningServers,
     log,
+    network,
     pass,
     async connect(worker = 0) {
       const connecting = network.host('client').connect(listeningServers[worker].address)
