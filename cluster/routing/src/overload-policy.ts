@@ -8,7 +8,7 @@
  * 3. A worker has at least its places, and gains at most as many again at each tick.
  */
 
-import { assert, callTimeoutMsDefault } from '@orbitkv/base'
+import { assert, attemptTimeoutMsDefault, callTimeoutMsDefault } from '@orbitkv/base'
 
 /** A full intake asks at this interval whether the worker has room. */
 export const tickMs = 5
@@ -55,12 +55,17 @@ export function isLate({ timeoutMs, leftMs }: WaitingWork, { runMs, backlogMs, q
 }
 
 /**
- * The pause that a refusal names. Retries then do not flood a long line, and arrive before it has emptied. A longer pause than
- * the client's default timeout would turn no more callers away, and leave the worker idle for the patient ones.
+ * The pause that a refusal names, so that retries do not flood a long line. After a short attempt, the caller has time for
+ * another, which should arrive before the line has emptied. A long attempt has used most of the call's time, and its retry would
+ * time out unless the line has gone. A pause beyond the client's default timeout would turn no more callers away.
  */
-export function pauseMs({ backlogMs }: Pick<LineState, 'backlogMs'>): number {
+export function pauseMs(
+  { timeoutMs }: Pick<WaitingWork, 'timeoutMs'>,
+  { backlogMs }: Pick<LineState, 'backlogMs'>,
+): number {
   assert(backlogMs >= 0, 'a backlog is not negative')
-  return Math.ceil(Math.min(backlogMs / clearFactor, callTimeoutMsDefault))
+  const isLong = timeoutMs > attemptTimeoutMsDefault
+  return Math.ceil(Math.min(isLong ? backlogMs : backlogMs / clearFactor, callTimeoutMsDefault))
 }
 
 /** An event loop that keeps to a tick has time for more work. */

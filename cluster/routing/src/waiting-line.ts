@@ -4,7 +4,7 @@
  * Invariants: the work of a group leaves for its places in arrival order, and never after its deadline or its refusal.
  */
 
-import { assert } from '@orbitkv/base'
+import { assert, type OrbitError } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import { routingErrors } from './errors.ts'
 import { isLate, lengthMax, meanWith, pauseMs, refusalsPerTurn } from './overload-policy.ts'
@@ -27,7 +27,7 @@ export class WaitingLine<Work extends Waiter> {
   readonly #places: number
   /** No group is empty, and the one that was served last comes last. */
   readonly #groups = new Map<unknown, Map<Work, Turn>>()
-  readonly #refused: ((error: Error) => void)[] = []
+  readonly #refused: Turn[] = []
   #lastJoinMs = 0
   #meanRunMs = 0
   #endCount = 0
@@ -51,9 +51,12 @@ export class WaitingLine<Work extends Waiter> {
 
   /** Resolves when the work may start. Fails with `routing.overloaded`. */
   join(work: Work): Promise<void> {
-    if (this.unansweredCount >= lengthMax) throw this.#refusal(lengthMax)
-    this.#lastJoinMs = this.#clock.monotonic()
-    const turn = Object.assign(Promise.withResolvers<void>(), { timeoutMs: work.deadlineMs - this.#lastJoinMs })
+    const nowMs = this.#clock.monotonic()
+    const timeoutMs = work.deadlineMs - nowMs
+    if (this.unansweredCount >= lengthMax)
+      throw routingErrors.overloaded({ max: lengthMax, waitMs: pauseMs({ timeoutMs }, { backlogMs: this.#backlogMs }) })
+    this.#lastJoinMs = nowMs
+    const turn = Object.assign(Promise.withResolvers<void>(), { timeoutMs })
     this.#groups.set(work.group, (this.#groups.get(work.group) ?? new Map()).set(work, turn))
     this.length++
     return turn.promise
@@ -95,7 +98,7 @@ export class WaitingLine<Work extends Waiter> {
   /** Does nothing if the work no longer waits. */
   refuse(work: Work): void {
     const turn = this.#take(work)
-    if (turn !== undefined && this.#refused.push(turn.reject) === 1) void this.#sendRefusals()
+    if (turn !== undefined && this.#refused.push(turn) === 1) void this.#sendRefusals()
   }
 
   /** Fails the work for which `errorOf` returns an error. */
@@ -109,8 +112,14 @@ export class WaitingLine<Work extends Waiter> {
   async #sendRefusals(): Promise<void> {
     do {
       await this.#clock.turn()
-      const error = this.#refusal(this.#places)
-      for (const reject of this.#refused.splice(0, refusalsPerTurn)) reject(error)
+      const line = { backlogMs: this.#backlogMs }
+      let error: OrbitError | undefined
+      for (const turn of this.#refused.splice(0, refusalsPerTurn)) {
+        const waitMs = pauseMs(turn, line)
+        // An error costs more than the rest of a refusal, so equal ones are shared.
+        if (error?.details.waitMs !== waitMs) error = routingErrors.overloaded({ max: this.#places, waitMs })
+        turn.reject(error)
+      }
     } while (this.#refused.length > 0)
   }
 
@@ -126,10 +135,6 @@ export class WaitingLine<Work extends Waiter> {
   #isLate({ deadlineMs }: Work, { timeoutMs }: Turn, nowMs: number): boolean {
     const line = { runMs: this.#meanRunMs, backlogMs: this.#backlogMs, quietMs: nowMs - this.#lastJoinMs }
     return isLate({ timeoutMs, leftMs: deadlineMs - nowMs }, line)
-  }
-
-  #refusal(max: number): Error {
-    return routingErrors.overloaded({ max, waitMs: pauseMs({ backlogMs: this.#backlogMs }) })
   }
 
   #take(work: Work): Turn | undefined {
