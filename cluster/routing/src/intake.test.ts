@@ -242,3 +242,26 @@ test('on a busy worker, the requests of a shard that is down delay no others', a
   assert.equal(waits.length, 3000)
   assert.ok(Math.max(...waits) < 50, `${Math.max(...waits)}`)
 })
+
+test('a request is refused at its deadline although no place becomes free', async () => {
+  const { clock, intake, request, until } = startWorker()
+  for (let index = 0; index < placesDefault; index++) void intake.enter({ timeoutMs: () => 10_000 })
+  const outcome = await until(request('other', 1000))
+  assert.equal(Object(outcome).code, 'routing.overloaded')
+  assert.ok(clock.monotonic() < 1500, `${clock.monotonic()}`)
+})
+
+test('a caller whose long attempt is refused does not come back with too little time', async () => {
+  const { clock, request, until } = startWorker()
+  const endMs = clock.monotonic() + 12_000
+  const retries: number[] = []
+  async function caller(): Promise<void> {
+    while (clock.monotonic() < endMs) {
+      const deadlineMs = clock.monotonic() + 7500
+      const outcome = await request('crowd', 6000)
+      if (typeof outcome !== 'string') retries.push(deadlineMs - clock.monotonic() - outcome.details.waitMs)
+    }
+  }
+  await until(Promise.all(Array.from({ length: 3300 }, caller)))
+  assert.ok(retries.length > 0 && Math.max(...retries.slice(0, 100)) < 0, `${retries.slice(0, 3)}`)
+})

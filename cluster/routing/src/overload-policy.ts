@@ -1,6 +1,6 @@
 /**
  * Every decision about overload, as pure functions. `Intake` and `WaitingLine` keep the state and carry the decisions out.
- * overload.model.test.ts fails without any one of these rules. See docs/decisions/shards.md.
+ * Try a change in overload.model.test.ts first, and then with `npm run bench -- overload`. See docs/decisions/shards.md.
  *
  * Invariants:
  * 1. Work is late once its deadline has passed.
@@ -50,7 +50,7 @@ export function isLate({ timeoutMs, leftMs }: WaitingWork, { runMs, backlogMs, q
   if (leftMs <= 0) return true
   // What the newest work has left, if it has the same timeout. More patient callers thus hide no excess from this one.
   const newestLeftMs = timeoutMs - quietMs
-  const neededMs = backlogMs > newestLeftMs ? Math.max(runMs, spareShare * timeoutMs) : runMs
+  const neededMs = backlogMs > newestLeftMs ? Math.max(clearFactor * runMs, spareShare * timeoutMs) : runMs
   return leftMs < Math.min(neededMs, (1 - spareShare) * newestLeftMs)
 }
 

@@ -72,8 +72,6 @@ export class Model {
   readonly successes: number[] = []
   /** The attempts that started, and ran out of time. Their callers cannot tell whether they have taken effect. */
   timeoutCount = 0
-  /** The calls that had no reply at their deadline. */
-  lateCount = 0
   /** The longest time for which the processor has kept an unrelated request waiting. */
   lagMsMax = 0
   readonly #commitMs: number
@@ -159,7 +157,6 @@ export class Model {
       const error = await this.#serve(connection, job, shard, Math.ceil(serverShareOfTimeout * attemptMs))
       await this.clock.sleep(networkMs)
       timer.cancel()
-      if (this.nowMs > deadlineMs) this.lateCount++
       if (connection.isReset || this.nowMs > deadlineMs) break
       if (error === undefined) return this.successes.push(this.nowMs) > 0
       const pauseMs = Number(error.details.waitMs ?? 0) + this.random.below(backoffMs(failures, 5, 500))

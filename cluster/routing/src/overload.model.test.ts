@@ -97,14 +97,6 @@ for (const seed of seedsFor('overload', { kept: [], fresh: 1 })) {
     atMost(model.timeoutCount, capacity / 10, 'timeouts')
   })
 
-  test(`a caller whose long attempt is refused does not come back with too little time, seed ${seed}`, async () => {
-    const model = new Model(seed, { runMs: 500, isPatient: true, isRemote: true })
-    const callers = model.startCallers(model.connect(), 13 * capacity)
-    await model.pass(30 * second)
-    atLeast(callers.failures, 1, 'refused calls')
-    atMost(model.lateCount, callers.failures / 50, 'calls whose outcome is unknown')
-  })
-
   test(`work does not start with less time than it takes, seed ${seed}`, async () => {
     const model = new Model(seed, { runMs: 500, isRemote: true })
     const crowd = model.connect()
