@@ -42,8 +42,9 @@ export const s3Config = config({
   }),
 })
 
-type S3Values = Values<typeof s3Config.settings>
-export type S3Config = Omit<S3Values, 'addressing'> & Partial<Pick<S3Values, 'addressing'>>
+/** The settings that a program passes. It sets `addressing` in the target's query. */
+export type S3Config = Values<Omit<typeof s3Config.settings, 'addressing'>>
+export type S3Settings = S3Config & Partial<Values<Pick<typeof s3Config.settings, 'addressing'>>>
 
 export const azureConfig = config({
   connectionTimeout: s3Config.settings.connectionTimeout,

@@ -8,7 +8,7 @@ import type { PutObjectCommandInput, StorageClass } from '@aws-sdk/client-s3'
 import { second } from '@orbitkv/base'
 import { assertPeerVersion, type Clock, realClock } from '@orbitkv/runtime'
 import { md5 } from './checksums.ts'
-import type { S3Config } from './config.ts'
+import type { S3Config, S3Settings } from './config.ts'
 import { objectsErrors } from './errors.ts'
 import { type SignedRequest, translateForGoogle } from './google.ts'
 import { isRetained, statusOf } from './s3-failures.ts'
@@ -63,7 +63,7 @@ export interface S3Requests {
 /** The maximum number of connections per client. */
 const connectionsMax = 16
 
-export async function openS3(config: S3Config, clock: Clock, isGoogle = false): Promise<S3Requests> {
+export async function openS3(config: S3Settings, clock: Clock, isGoogle = false): Promise<S3Requests> {
   assertPeerVersion('@aws-sdk/client-s3', import.meta.url)
   const sdk = await import('@aws-sdk/client-s3').catch((error: unknown) => {
     throw objectsErrors.sdk_missing({}, error)
