@@ -25,6 +25,10 @@ for (const seed of seedsFor('life', {
   })
 }
 
+test('a time in a history that old copies have abandoned restores', async () => {
+  assert.ifError((await simulateLife(2_000_013, ['put back copies'])).failure)
+})
+
 test('a life replays exactly', async () => {
   const script = ['lose a shard', 'restore']
   assert.deepEqual(await simulateLife(1, script), await simulateLife(1, script))

@@ -16,7 +16,7 @@ export async function putBackCopies(life: Life, change: (life: Life) => Promise<
   const { machines, slots: before } = site
   const changeAt = random.below(machines.length + 1)
   const first = revisionsOn(machines)
-  const copied = new Map(first)
+  const copied = new Map<number, number>()
   const putBacks: (() => void)[] = []
   for (const [index, machine] of machines.entries()) {
     life.tell(`  the disk of ${machine.name} is copied`)
@@ -32,6 +32,8 @@ export async function putBackCopies(life: Life, change: (life: Life) => Promise<
   await settle(life, { isFinal: true })
   // A fault may have called for another cluster or other machines, of which there are no copies.
   if (life.primary !== site || site.machines.some((machine) => !machines.includes(machine))) return
+  // A shard that has moved between two copies may be in neither, which calls for a recovery.
+  if ([...first.keys()].some((shard) => !copied.has(shard))) return
   await clients.stop()
   for (const machine of machines) await machine.stop()
   life.tell('  all copies are put back')

@@ -20,6 +20,7 @@ import { Chain, type Continuation, continuation, logEndOf } from './chain.ts'
 import { copyRanges, type FileRange } from './copy.ts'
 import { findDivergence, findLag, joinLags, withFirstChain } from './divergence.ts'
 import { backupErrors } from './errors.ts'
+import { historyOf } from './log-parts.ts'
 import {
   type BackupKind,
   type Divergence,
@@ -222,7 +223,11 @@ class Backup {
     const { vault, signal } = this.#options
     if (signal?.aborted === true) throw backupErrors.stopped()
     if (sequence <= chain.sequence) throw backupErrors.conflict({ where: vault.where, sequence: chain.sequence })
-    const replaced = kind === 'incremental' && how === 'follows' ? chain.archivesUpTo(this.#hold.position) : []
+    const archives = kind === 'incremental' && how === 'follows' ? chain.archivesUpTo(this.#hold.position) : []
+    // Log parts may continue an archive of an abandoned history, and a restore of those reads no manifest of a later one.
+    const replaced = archives.filter(
+      ({ histories = [] }) => historyOf(histories) === historyOf(this.#hold.histories ?? []),
+    )
     // An archive that the bucket retains may have been inherited by an earlier incremental backup.
     const keyOf = (piece: Piece): string => vault.pieceKey(this.#hold.storeId, piece)
     const listed = new Set(
