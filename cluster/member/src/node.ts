@@ -21,6 +21,7 @@ import { type Call, clusterVersions, type Endpoint, type Locator, routingErrors,
 import { type Connection, every, type Timer } from '@orbitkv/runtime'
 import { loadAndRun, readOwnership } from '@orbitkv/shard'
 import { serveCopies } from './admin/copies.ts'
+import { goneBackText } from './admin/gone-back.ts'
 import { serveTimeReset } from './admin/reset-time.ts'
 import { serveVerification } from './admin/verify.ts'
 import { BusySignal } from './busy-signal.ts'
@@ -431,7 +432,8 @@ export class ClusterNode implements Locator {
     const quota = found.filter(({ kind }) => kind === 'quota').map(({ text }) => text)
     return {
       problems,
-      warnings: [...quota, ...(this.#options.warnings?.() ?? [])],
+      // The node's own warnings are renewed only at intervals, and a status must not show the loss late.
+      warnings: [...quota, goneBackText(this.client) ?? [], this.#options.warnings?.() ?? []].flat(),
       replicas,
       hasBackups: this.#options.backups !== undefined,
       replicasWanted: this.#options.replicasWanted,

@@ -41,6 +41,8 @@ function* readTree(disk: Disk, path: string): Generator<[path: string, bytes?: U
   try {
     names = disk.list(path)
   } catch (error) {
+    // A running node may have removed or renamed the file since the listing.
+    if (hasCode(error, 'disk.not_found')) return
     if (!hasCode(error, 'disk.not_a_directory')) throw error
     const bytes = new Uint8Array(fileBytes(disk, path))
     withFile(disk, path, (file) => file.read(bytes, 0, bytes.length, 0))

@@ -72,10 +72,11 @@ function isSplitOff({ config }: Survey, shard: number): boolean {
 }
 
 /** What the status says of these shards' loss until an operator confirms it. Undefined if no shard has gone back. */
-export function goneBackText({ metadata, config }: ClusterClient): string | undefined {
+export function goneBackText({ metadata }: ClusterClient): string | undefined {
   const shards = [...metadata.all('shards')].filter(([, { wentBackTo }]) => wentBackTo !== undefined)
   if (shards.length === 0) return undefined
-  const mayBeTorn = config.slots.ranges.length > 1 && shards.some(([name]) => Number(name) < serviceShardMin)
+  const isSharded = metadata.cluster!.slots.ranges.length > 1
+  const mayBeTorn = isSharded && shards.some(([name]) => Number(name) < serviceShardMin)
   const transactions = mayBeTorn
     ? 'transactions across shards may be half applied, unless the copies were taken of a stopped cluster'
     : 'no transaction is half applied'
