@@ -13,7 +13,7 @@ const noNamespace =
   'this system makes no network namespace with unshare and ip'
 
 test('the verdict on generated setups is right', { skip: noNamespace || missingOpenssl() }, async (t) => {
-  const seeds = seedsFor('verdict', { kept: [], fresh: 8 }).map(String)
+  const seeds = seedsFor('verdict', { kept: [95], fresh: 8 }).map(String)
   const script = join(import.meta.dirname, 'compare.ts')
   const { code, stdout, stderr } = await new TestProcess([
     'unshare',

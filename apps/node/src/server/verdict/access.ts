@@ -3,6 +3,7 @@
 import type { AccessRegistry } from '@orbitkv/access'
 import { isLoopback } from '@orbitkv/http'
 import type { Configuration } from '../../config/load.ts'
+import { readUsersSeen } from '../cluster/saved-users.ts'
 import { type Port, portsOf } from '../listener.ts'
 import { isSavedOpen, listsDefault } from '../users-file.ts'
 import type { Finding, Refusal } from './verdict.ts'
@@ -31,12 +32,16 @@ export function entranceOf(port: Port, { get }: Configuration, isOpen: boolean |
 
 /** The listeners that refuse to open while the default user has no password. A cluster's users may be in its coordinator. */
 export function openHostRefusals(config: Configuration): Refusal[] {
-  if (!config.get('redis.protected_mode') || config.get('cluster.coordinator') !== '') return []
+  const isCluster = config.get('cluster.coordinator') !== ''
+  if (!config.get('redis.protected_mode') || (isCluster && readUsersSeen(config)?.stored)) return []
   const exposed = portsOf(config, false).filter(
     ({ listener, host }) => protectedListeners.includes(listener) && !isLoopback(host),
   )
-  const error = new Error('must be a loopback address while the default user has no password; set redis.requirepass')
-  return Array.from(new Set(exposed.map(({ hostKey }) => hostKey)), (key) => ({ key, error, cause: 'access' }))
+  const text = 'must be a loopback address while the default user has no password; set redis.requirepass'
+  const error = new Error(isCluster ? `unless the coordinator stores other users, the host ${text}` : text)
+  // A new node cannot know its coordinator's users, so this is only a note there.
+  const cause = isCluster ? 'address' : 'access'
+  return Array.from(new Set(exposed.map(({ hostKey }) => hostKey)), (key) => ({ key, error, cause }))
 }
 
 /** `text` is that of the ACL file, if the default user needs no password. Only a line that a person wrote chooses that. */
