@@ -115,13 +115,15 @@ export class HttpApi {
 
   async #respond(serving: Serving, { incoming, outgoing: response }: HttpBindings): Promise<Response> {
     const { method = '', url = '', headers } = incoming
-    const { client } = incoming.socket as unknown as ConnectionSocket
+    const socket = incoming.socket as unknown as ConnectionSocket
+    const { client } = socket
     const { origin = '' } = headers
     const cors = serving.rules.allowedOrigins.has(origin) ? corsHeaders(origin) : undefined
     if (cors !== undefined && method === 'OPTIONS') {
       return new Response(null, { status: 204, headers: { ...cors, ...preflightHeaders } })
     }
     const isUpgrade = headers.upgrade?.toLowerCase() === 'websocket' && pathOf(url) === socketPath
+    const onClose = (end: () => void): void => (response.destroyed ? end() : void response.once('close', end))
     const outgoing = isUpgrade
       ? await this.#upgrade(serving, incoming)
       : await serving.dispatcher.dispatch({
@@ -130,7 +132,8 @@ export class HttpApi {
           headers,
           login: this.#loginOf(serving.rules, incoming),
           readBody: () => readBody(incoming, client, this.#limits.bodyBytesMax),
-          onClose: (end) => (response.destroyed ? end() : void response.once('close', end)),
+          onClose,
+          onAbandon: (end) => onClose(() => socket.wasReset && end()),
         })
     if (outgoing === undefined) return RESPONSE_ALREADY_SENT
     if (client.isRefused) outgoing.headers.connection = 'close'

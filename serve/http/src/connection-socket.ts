@@ -16,11 +16,14 @@ let scratch: Buffer | undefined
 export class ConnectionSocket extends Duplex {
   readonly remoteAddress: string
   readonly client: ClientEntry
+  /** Whether the connection failed before the peer had closed it. Afterwards, any reply may provoke a reset. */
+  wasReset = false
   readonly #connection: Connection
   #heldBytes = 0
   #onDrain: Done | undefined
   #isPaused = false
   #isReplaced = false
+  #hasPeerEnded = false
 
   constructor(connection: Connection, client: ClientEntry) {
     super()
@@ -39,8 +42,14 @@ export class ConnectionSocket extends Duplex {
       done?.()
       this.#account()
     }
-    connection.onEnd = () => this.push(null)
-    connection.onClose = () => this.destroy()
+    connection.onEnd = () => {
+      this.#hasPeerEnded = true
+      this.push(null)
+    }
+    connection.onClose = (error) => {
+      this.wasReset = error !== undefined && !this.#hasPeerEnded
+      this.destroy()
+    }
   }
 
   /** Bytes that the peer has not taken yet. */

@@ -33,6 +33,11 @@ export interface Incoming {
   readBody(): Buffer | Promise<Buffer>
   /** For a stream, or a request that waits: registers what to call once the client is gone. */
   onClose(end: () => void): void
+  /**
+   * Registers what to call once the client has cancelled the request, or its connection is reset. An orderly close does not
+   * count, since a program may send a write and exit. A handler that calls no shard leaves this out.
+   */
+  onAbandon?(end: () => void): void
 }
 
 export interface Outgoing {
@@ -113,7 +118,7 @@ export class Dispatcher {
     if (target === undefined) return this.#notFound(path)
     const { route } = target
     const startedMs = clock.monotonic()
-    const request = new RouteRequest(this, target, path, incoming, new TimeSlice(clock, incoming.login))
+    const request = new RouteRequest(this, target.template, path, incoming, new TimeSlice(clock, incoming.login))
     const finish = (outgoing: Outgoing): Outgoing => {
       if (route.isAudited === true) request.authenticated?.audit(route.name, outcomeOf(outgoing.status), path)
       const durationMs = clock.monotonic() - startedMs
@@ -191,7 +196,7 @@ export class Dispatcher {
       keepsOrder: line === ordered,
       timeoutMs: () => request.entry?.leftMs ?? timeoutOf(target, incoming.url),
       job: request.job,
-      onClose: (end) => (request.job === undefined ? incoming.onClose(end) : request.job.onAbandon(end)),
+      onClose: (end) => incoming.onClose(end),
     })
     const runIn = (own: Intake): Eventually<Outgoing> =>
       andThen(own.enter(arrivalAt(own)), async (entry) => {
@@ -305,14 +310,11 @@ function withRoom(route: Route, request: RouteRequest, serve: () => Eventually<H
   if (reserved instanceof Promise) request.entry?.leave()
   return andThen(reserved, async (first) => {
     let release: Release | undefined = first
-    const { job } = request
-    if (job !== undefined) {
-      job.waitWithoutMemory = async (wait) => {
-        release?.()
-        release = undefined
-        await wait
-        release = await reserve()
-      }
+    request.job.waitWithoutMemory = async (wait) => {
+      release?.()
+      release = undefined
+      await wait
+      release = await reserve()
     }
     try {
       return await serve()
@@ -386,18 +388,18 @@ class RouteRequest implements ApiRequest {
   record: RequestRecord | undefined
   entry: IntakeEntry | undefined
   #job: Job | undefined
-  readonly #target: Target
+  readonly #template: readonly string[]
   readonly #incoming: Incoming
   readonly #dispatcher: Dispatcher
 
-  constructor(dispatcher: Dispatcher, target: Target, path: string, incoming: Incoming, slice: TimeSlice) {
+  constructor(dispatcher: Dispatcher, template: readonly string[], path: string, incoming: Incoming, slice: TimeSlice) {
     const { method, headers } = incoming
     this.#dispatcher = dispatcher
     this.#incoming = incoming
     this.slice = slice
     this.isHead = method === 'HEAD'
     this.headers = headers
-    this.#target = target
+    this.#template = template
     this.path = path
   }
 
@@ -406,12 +408,11 @@ class RouteRequest implements ApiRequest {
     return href ?? `http://${headers.host ?? 'localhost'}${url}`
   }
 
-  /** A stream needs `onClose` for itself, which takes only one function. */
-  get job(): Job | undefined {
-    if (this.#job !== undefined || this.#target.route.reply === 'events') return this.#job
+  get job(): Job {
+    if (this.#job !== undefined) return this.#job
     const job = new Job()
     this.#job = job
-    this.#incoming.onClose(() => job.abandon())
+    this.#incoming.onAbandon?.(() => job.abandon())
     return job
   }
 
@@ -427,7 +428,7 @@ class RouteRequest implements ApiRequest {
   param(name: string): Buffer {
     const { path } = this
     let start = 0
-    for (const segment of this.#target.template) {
+    for (const segment of this.#template) {
       const slash = path.indexOf('/', start)
       if (segment[0] === '{') {
         if (segment === `{${name}+}`) return percentDecode(path.slice(start))

@@ -1,8 +1,11 @@
-/** Requests for a shard that is down keep nothing from the others, and do not run once their client has gone. */
+/** Requests for a shard that is down keep nothing from the others, and do not run once their client has withdrawn them. */
 
 import assert from 'node:assert/strict'
-import { request } from 'node:http'
+import { once } from 'node:events'
+import { connect } from 'node:net'
 import { type TestContext, test } from 'node:test'
+import { ByteWriter, frameTypes, subprotocol, writeFrame } from '@orbitkv/wire'
+import { WebSocket } from 'ws'
 import { openShards, serve, until } from './server-suite.ts'
 
 async function start(t: TestContext) {
@@ -11,7 +14,7 @@ async function start(t: TestContext) {
   const down = new Set([1])
   router.locator = { slots: router.slots, locate: (shard) => (down.has(shard) ? undefined : host) }
   const tags = [0, 1].map((shard) => ['{a}', '{b}'].find((tag) => router.slots.shardOfKey(Buffer.from(tag)) === shard)!)
-  return { ...(await serve(t, shards)), router, down, tags: tags.map(encodeURIComponent) }
+  return { ...(await serve(t, shards)), router, host, down, tags: tags.map(encodeURIComponent) }
 }
 
 for (const reach of ['one shard', 'all shards']) {
@@ -43,14 +46,67 @@ test('a large batch of gets still reads the healthy shard once it has given up o
   )
 })
 
-test('a put that waits for a leader does not run once its client has gone', async (t) => {
-  const { send, port, router, down, tags, replies } = await start(t)
-  const path = `/v1/kv/${tags[1]}`
-  const old = request({ host: '127.0.0.1', port, method: 'PUT', path: `${path}?timeout=1m` }).on('error', () => {})
-  old.end('old')
-  await until(() => router.down.has(1))
-  old.destroy()
-  await until(() => replies.length === 1)
-  down.clear()
-  assert.equal((await send(`GET ${path}`)).status, 404)
-})
+/** Sends a request and does not await its reply. Returns the ways in which its client can leave. */
+async function sendOver(protocol: string, port: number, method: string, url: string, body: string) {
+  const tcp = connect(port, '127.0.0.1').on('error', () => {})
+  const ways = { close: () => tcp.destroy(), reset: () => tcp.resetAndDestroy() }
+  if (protocol === 'HTTP') {
+    tcp.write(`${method} ${url} HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-length: ${body.length}\r\n\r\n${body}`)
+    return { ...ways, cancel: assert.fail }
+  }
+  const socket = new WebSocket(`ws://127.0.0.1:${port}/v1/connect`, subprotocol, { createConnection: () => tcp })
+  await once(socket, 'open')
+  const writer = new ByteWriter()
+  writeFrame(writer, frameTypes.request, 1, [method, url, {}], body)
+  socket.send(writer.written())
+  function cancel(): void {
+    const writer = new ByteWriter()
+    writeFrame(writer, frameTypes.cancel, 1, undefined)
+    socket.send(writer.written())
+    socket.close()
+  }
+  return { ...ways, cancel }
+}
+
+for (const [protocol, way] of [
+  ['HTTP', 'close'],
+  ['HTTP', 'reset'],
+  ['a WebSocket', 'close'],
+  ['a WebSocket', 'reset'],
+  ['a WebSocket', 'cancel'],
+] as const) {
+  const outcome = `${way === 'close' ? 'runs' : 'does not run'} after a ${way}`
+  const status = way === 'close' ? 200 : 404
+
+  test(`a put over ${protocol} that waits for a leader ${outcome}`, async (t) => {
+    const { send, port, api, router, down, tags, replies } = await start(t)
+    const path = `/v1/kv/${tags[1]}`
+    const client = await sendOver(protocol, port, 'PUT', `${path}?timeout=1m`, 'last')
+    await until(() => router.down.has(1))
+    client[way]()
+    await until(() => api.connections === 0)
+    down.clear()
+    await until(() => replies.length === 1)
+    assert.equal((await send(`GET ${path}`)).status, status)
+  })
+
+  test(`a write across shards over ${protocol} that waits for a lock ${outcome}`, async (t) => {
+    const { send, port, api, router, host, down, tags, replies } = await start(t)
+    const write = (...keys: string[]) => ({
+      operations: keys.map((key) => ({ op: 'put', key: decodeURIComponent(key), value: 'last' })),
+    })
+    // The first write keeps its lock on shard 0 while it waits for shard 1.
+    const first = send('POST /v1/txn?timeout=1m', write(tags[0], tags[1]))
+    await until(() => router.down.has(1))
+    const calls = t.mock.method(host, 'call').mock
+    const body = JSON.stringify(write(tags[0], `${tags[1]}own`))
+    const client = await sendOver(protocol, port, 'POST', '/v1/txn?timeout=1m', body)
+    await until(() => calls.callCount() > 0)
+    client[way]()
+    await until(() => api.connections === 1)
+    down.clear()
+    assert.equal((await first).status, 200)
+    await until(() => replies.length === 2)
+    assert.equal((await send(`GET /v1/kv/${tags[1]}own`)).status, status)
+  })
+}

@@ -79,6 +79,9 @@ interface Exchange {
   readonly resumesLate: boolean
   /** Releases the source of its stream. */
   end?: () => void
+  /** Whether a `cancel` frame or a reset has ended it, and not an orderly close. */
+  isAbandoned?: boolean
+  onAbandon?: () => void
   onCredit?: () => void
 }
 
@@ -107,7 +110,7 @@ export class SocketSession {
 
   constructor(
     socket: WebSocket,
-    stream: Writable & { readonly client: ClientEntry },
+    stream: Writable & { readonly client: ClientEntry; readonly wasReset?: boolean },
     login: Pick<Login, 'caller'>,
     options: SessionOptions,
   ) {
@@ -130,7 +133,7 @@ export class SocketSession {
     // `ws` has already closed the connection with the right code.
     socket.on('error', () => {})
     socket.on('close', () => {
-      for (const exchange of this.#exchanges.values()) this.#cancel(exchange)
+      for (const exchange of this.#exchanges.values()) this.#cancel(exchange, stream.wasReset === true)
       this.#wake()
     })
   }
@@ -226,7 +229,7 @@ export class SocketSession {
       this.#start(id, requestHeadOf(head as OperationsHead), body, true)
     } else if (type === frameTypes.ping) this.#send(frameTypes.pong, id, this.#options.isReady())
     else if (type === frameTypes.cancel) {
-      if (exchange !== undefined) this.#cancel(exchange)
+      if (exchange !== undefined) this.#cancel(exchange, true)
     } else if (type === frameTypes.credit && typeof head === 'number' && head > 0) {
       if (exchange !== undefined) exchange.creditBytes += head
       exchange?.onCredit?.()
@@ -266,6 +269,10 @@ export class SocketSession {
       onClose(end) {
         if (exchange.isCancelled) end()
         else exchange.end = end
+      },
+      onAbandon(end) {
+        if (exchange.isAbandoned) end()
+        else exchange.onAbandon = end
       },
     })
     if (outgoing instanceof Promise) void this.#await(id, exchange, outgoing, bodyBytes)
@@ -319,8 +326,10 @@ export class SocketSession {
   }
 
   /** A handler cannot be stopped, so a cancelled call counts against the limits until it ends. */
-  #cancel(exchange: Exchange): void {
+  #cancel(exchange: Exchange, isAbandoned: boolean): void {
     exchange.isCancelled = true
+    exchange.isAbandoned ||= isAbandoned
+    if (isAbandoned) exchange.onAbandon?.()
     exchange.end?.()
     exchange.onCredit?.()
   }
