@@ -219,3 +219,40 @@ test('an endpoint from the environment gets the request for encryption, and addr
     ['vault AES256', 'objects AES256', 'objects AES256', 'vault AES256'],
   )
 })
+
+for (const [status, code] of [
+  [501, 'NotImplemented'],
+  [403, 'AccessDenied'],
+] as const) {
+  test(`an endpoint from the environment that answers encryption with ${code} gets uploads without it, unless it was chosen`, async (t) => {
+    const asked: boolean[] = []
+    const server = await startFaulty((request, ...rest) => {
+      const { method, url = '', headers } = request
+      if (method === 'GET') return errorAnswer(403, 'AccessDenied')(request, ...rest)
+      const isAsked = 'x-amz-server-side-encryption' in headers
+      if (!url.includes('uploadId')) asked.push(isAsked)
+      ;(isAsked ? errorAnswer(status, code) : accept)(request, ...rest)
+    })
+    t.after(() => server.close())
+    process.env.AWS_ENDPOINT_URL = server.endpoint
+    t.after(() => delete process.env.AWS_ENDPOINT_URL)
+    const emitWarning = t.mock.method(process, 'emitWarning', () => {})
+    const upload = async (query: string, bytes: Buffer, s3 = {}): Promise<void> => {
+      const parts = { disk: realDisk(), clock: realClock, randomUint32: realRandomUint32, s3 }
+      const objects = await openObjects(`s3://vault-${status}?region=r&${query}`, parts)
+      t.after(() => objects.close())
+      for (const key of ['first', 'second']) await objects.put(key, bytes)
+    }
+    for (const bytes of [body, Buffer.alloc(17 * MiB)]) {
+      await upload('', bytes)
+      assert.deepEqual(asked.splice(0), [true, false, false])
+    }
+    const warnings = emitWarning.mock.calls.map((call) => JSON.stringify(call.arguments))
+    assert.equal(warnings.filter((text) => text.includes('ORBIT_NOT_ENCRYPTED')).length, 1)
+    await assert.rejects(upload('enable_server_side_encryption=true', body))
+    await assert.rejects(upload('', body, { enableServerSideEncryption: true }))
+    await assert.rejects(upload('kms_key=key', body))
+    await assert.rejects(upload(`endpoint=${server.endpoint}`, body))
+    assert.deepEqual(asked, [true, true, true, true])
+  })
+}

@@ -61,7 +61,7 @@ export function classifyFailure(error: unknown, request: RequestName): Failure {
     const region = $response?.headers?.['x-amz-bucket-region'] ?? "the bucket's region"
     return { isRetryable: false, error: () => objectsErrors.wrong_region({ ...request, region, reason }, error) }
   }
-  if ([400, 501].includes(status) && /server.side.encryption|\bKMS\b/i.test(message)) return permanent('no_encryption')
+  if (lacksEncryption(status, message)) return permanent('no_encryption')
   if (status === 501) return permanent('refused')
   if (throttlingNames.has(name) || status === 503 || status === 429) return transient('overloaded')
   if (status >= 500 || name === 'RequestTimeout' || status === 409) return transient('server_failed')
@@ -78,6 +78,17 @@ export function isRetained(error: unknown): boolean {
   return /^(RetentionPolicyNotMet|ObjectUnderActiveHold|ObjectLocked)/i.test(
     (error as SdkError | undefined)?.name ?? '',
   )
+}
+
+/** Whether the service or its policy may have refused an upload because of the header for encryption. */
+export function mayRefuseEncryption(error: unknown): boolean {
+  const { name = '', message = '' } = (error ?? {}) as SdkError
+  const isRefusal = statusOf(error) === 501 || ['AccessDenied', 'InvalidArgument', 'InvalidRequest'].includes(name)
+  return (isRefusal || lacksEncryption(statusOf(error) ?? 0, message)) && !isRetained(error)
+}
+
+function lacksEncryption(status: number, message: string): boolean {
+  return [400, 501].includes(status) && /server.side.encryption|\bKMS\b/i.test(message)
 }
 
 /** Whether a multipart upload has been completed or aborted. */

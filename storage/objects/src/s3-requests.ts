@@ -5,13 +5,13 @@
 
 import type { Readable } from 'node:stream'
 import type { PutObjectCommandInput, StorageClass } from '@aws-sdk/client-s3'
-import { second } from '@orbitkv/base'
+import { second, warnOnce } from '@orbitkv/base'
 import { assertPeerVersion, type Clock, realClock } from '@orbitkv/runtime'
 import { md5 } from './checksums.ts'
 import type { S3Config, S3Settings } from './config.ts'
 import { objectsErrors } from './errors.ts'
 import { type SignedRequest, translateForGoogle } from './google.ts'
-import { isRetained, statusOf } from './s3-failures.ts'
+import { isRetained, mayRefuseEncryption, statusOf } from './s3-failures.ts'
 import type { ListOptions } from './types.ts'
 
 export interface S3Response {
@@ -60,6 +60,8 @@ export interface S3Requests {
   close(): void
 }
 
+type Encryption = Pick<PutObjectCommandInput, 'ServerSideEncryption' | 'SSEKMSKeyId'>
+
 /** The maximum number of connections per client. */
 const connectionsMax = 16
 
@@ -104,6 +106,8 @@ export async function openS3(config: S3Settings, clock: Clock, isGoogle = false)
   const storageClass = config.storageClass === '' ? {} : { StorageClass: config.storageClass as StorageClass }
   const hasGoogleKey = isGoogle && config.kmsKey !== ''
   let hasOwnKey: boolean | undefined
+  /** Whether uploads may go on without the header for encryption, and whether they do. */
+  let header: 'required' | 'optional' | 'refused' = 'required'
   /** The forms that the service may support, best first. A `gs://` target may name an endpoint that speaks only S3. */
   let preconditions: readonly Precondition[] = [...(isGoogle ? (['google'] as const) : []), 'if-none-match', 'none']
 
@@ -143,16 +147,16 @@ export async function openS3(config: S3Settings, clock: Clock, isGoogle = false)
    * Returns the encryption header for an upload. The AES256 header would override a bucket's KMS key, so it is sent
    * only to buckets without one.
    */
-  async function encryption(
-    signal: AbortSignal | undefined,
-  ): Promise<Pick<PutObjectCommandInput, 'ServerSideEncryption' | 'SSEKMSKeyId'>> {
+  async function encryption(signal: AbortSignal | undefined): Promise<Encryption> {
     if (config.kmsKey !== '') return isGoogle ? {} : { ServerSideEncryption: 'aws:kms', SSEKMSKeyId: config.kmsKey }
-    if (!config.enableServerSideEncryption) return {}
+    if (!config.enableServerSideEncryption || header === 'refused') return {}
     hasOwnKey ??= await client.send(new sdk.GetBucketEncryptionCommand({ Bucket }), until(signal)).then(
       ({ ServerSideEncryptionConfiguration: found }) =>
         found?.Rules?.some((rule) => rule.ApplyServerSideEncryptionByDefault?.SSEAlgorithm?.startsWith('aws:kms')) ??
         false,
       (error: Error) => {
+        // Releases before 0.10.0 sent no header to an endpoint from the environment then, and their uploads must go on.
+        if (error.name === 'AccessDenied' && endpoint === undefined && !config.isEncryptionChosen) header = 'optional'
         // AWS encrypts every bucket by default, so there the header is safe to omit when the setting cannot be read.
         if (error.name === 'AccessDenied') return /(^|\.)amazonaws\.com(\.cn)?$/.test(host)
         if (error.name !== 'NoSuchBucket' && [404, 405, 501].includes(statusOf(error) ?? 0)) return false
@@ -165,24 +169,52 @@ export async function openS3(config: S3Settings, clock: Clock, isGoogle = false)
     return hasOwnKey === true ? {} : { ServerSideEncryption: 'AES256' }
   }
 
+  /** Sends the first request of an upload with the header for encryption, or else without it if that is allowed. */
+  async function encrypted<Result>(
+    signal: AbortSignal | undefined,
+    send: (encryption: Encryption) => Promise<Result>,
+  ): Promise<Result> {
+    const asked = await encryption(signal)
+    try {
+      const result = await send(asked)
+      // The service can encrypt, so a later refusal has another cause.
+      if (header === 'optional') header = 'required'
+      return result
+    } catch (error) {
+      if (header === 'required' || asked.ServerSideEncryption === undefined || !mayRefuseEncryption(error)) throw error
+      const result = await send({})
+      header = 'refused'
+      warnOnce(
+        'ORBIT_NOT_ENCRYPTED',
+        `the bucket ${Bucket} at ${host} refuses the request for encryption, so objects may be stored unencrypted; ` +
+          "configure the service's KMS, or set enable_server_side_encryption",
+      )
+      return result
+    }
+  }
+
   return {
     endpoint: endpoint ?? ['s3', region, 'amazonaws.com'].filter((part) => part !== '').join('.'),
     async put(Key, Body, { metadata, ifAbsent, signal }) {
-      const headers = { ContentMD5: await contentMd5(Body, clock), ...storageClass, ...(await encryption(signal)) }
-      const send = (form: Precondition) =>
-        putObject({ Bucket, Key, Body, Metadata: metadata, ...headers }, form, signal)
-      if (!ifAbsent) await send('none')
-      else await (hasGoogleKey ? send('google') : conditionally(send))
-    },
-    async createMultipartUpload(Key, { metadata, signal }) {
-      const command = new sdk.CreateMultipartUploadCommand({
+      const input = {
         Bucket,
         Key,
+        Body,
         Metadata: metadata,
+        ContentMD5: await contentMd5(Body, clock),
         ...storageClass,
-        ...(await encryption(signal)),
+      }
+      await encrypted(signal, (headers) => {
+        const send = (form: Precondition) => putObject({ ...input, ...headers }, form, signal)
+        if (!ifAbsent) return send('none')
+        return hasGoogleKey ? send('google') : conditionally(send)
       })
-      return (await client.send(command, until(signal))).UploadId ?? ''
+    },
+    async createMultipartUpload(Key, { metadata, signal }) {
+      const input = { Bucket, Key, Metadata: metadata, ...storageClass }
+      const send = (headers: Encryption) =>
+        client.send(new sdk.CreateMultipartUploadCommand({ ...input, ...headers }), until(signal))
+      return (await encrypted(signal, send)).UploadId ?? ''
     },
     async uploadPart(Key, UploadId, PartNumber, Body, signal) {
       const ContentMD5 = await contentMd5(Body, clock)

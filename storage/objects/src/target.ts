@@ -6,7 +6,7 @@
 
 import { type Clock, type Disk, isRealDisk, type RandomUint32 } from '@orbitkv/runtime'
 import { openAzureObjects } from './azure.ts'
-import { type S3Config, s3Config } from './config.ts'
+import { type S3Config, type S3Settings, s3Config } from './config.ts'
 import { objectsErrors } from './errors.ts'
 import { assertNoStore, FolderObjects } from './folder.ts'
 import { isGoogleBucketName } from './google.ts'
@@ -63,7 +63,7 @@ export async function openObjects(target: string, options: OpenObjectsOptions): 
 }
 
 /** The settings of an `s3://` or `gs://` target. Those in the target override `given`. */
-function s3Target(target: string, given: Readonly<Partial<S3Config>>): S3Config {
+function s3Target(target: string, given: Readonly<Partial<S3Config>>): S3Settings {
   const [path = '', query = ''] = target.slice('s3://'.length).split('?', 2)
   const [bucket = '', ...rest] = path.split('/')
   // Reject credentials first, because the error for an invalid bucket name would quote part of the secret.
@@ -84,5 +84,5 @@ function s3Target(target: string, given: Readonly<Partial<S3Config>>): S3Config 
     const problem = `objects of the class ${values.storageClass} cannot be read at once; use GLACIER_IR`
     throw objectsErrors.bad_target({ target, problem })
   }
-  return values
+  return { ...values, isEncryptionChosen: raw.enableServerSideEncryption !== undefined }
 }

@@ -2,6 +2,7 @@
 
 import { MiB } from '@orbitkv/base'
 import { withoutRecording } from '@orbitkv/engine'
+import type { S3Config } from '@orbitkv/objects/config'
 import { memoryBytes } from '@orbitkv/runtime'
 import type { Backend, OpenOptions } from 'orbitkv'
 import { s3Settings, storeSettings } from './keys.ts'
@@ -29,6 +30,14 @@ export function storeOptions(config: Configuration): OpenOptions & { backend: Ba
     directCommits: config.get('store.direct_commits') === 'off' ? 'off' : 'on',
     ...(backend === 'rocksdb' && { createIfMissing: config.get('persistence.rocksdb.create_if_missing') }),
     durability: config.get('persistence.mmap.sync_mode'),
-    tiering: tierOptions(config.get, s3Settings(config.get)),
+    tiering: tierOptions(config.get, s3Options(config)),
   }
+}
+
+/** `[persistence.s3]` as options. It leaves out a default request for encryption, which a service may then decline. */
+export function s3Options(config: Configuration): Partial<S3Config> {
+  const { enableServerSideEncryption, ...others } = s3Settings(config.get)
+  const { origin, value } = config.effective('persistence.s3.enable_server_side_encryption')
+  const isDefault = value === true && (origin.kind === 'default' || origin.isShownDefault)
+  return (isDefault ? others : { ...others, enableServerSideEncryption }) as Partial<S3Config>
 }

@@ -1,12 +1,13 @@
 /** Opens the backup target that the command line or the configuration names, with its encryption key. */
 
 import { type BackupConfig, type BackupRepositoryOptions, backupConfig, parseKey } from '@orbitkv/backup'
-import { openObjects, s3Config } from '@orbitkv/objects'
+import { openObjects } from '@orbitkv/objects'
 import { BackupTarget } from '@orbitkv/restore'
 import { type Clock, type Disk, realDisk, realRandomUint32 } from '@orbitkv/runtime'
-import { backupSettings, s3Settings } from '../../config/keys.ts'
+import { backupSettings } from '../../config/keys.ts'
 import type { Configuration, Env } from '../../config/load.ts'
 import { readOperatorFile, whyUnreadable } from '../../config/operator-file.ts'
+import { s3Options } from '../../config/store-options.ts'
 import { cliErrors } from '../../errors.ts'
 
 export interface RepositoryOptions {
@@ -27,7 +28,7 @@ export class Repository extends BackupTarget {
   ): Promise<Repository> {
     const target = config.get('backup.target')
     if (target === '') throw cliErrors.no_backup_target({ flag })
-    const s3 = s3Config.parse(s3Settings(config.get))
+    const s3 = s3Options(config)
     const key = readKey(config, env)
     const parts = { disk, clock, randomUint32: realRandomUint32, isPatient, onWithheld, ...(key && { key }) }
     return new Repository(

@@ -1,15 +1,14 @@
 /** The order store: its service on every shard, its HTTP routes, and a gRPC listener on worker 0. */
 
 import { isLoopback } from '@orbitkv/http'
-import { s3Config } from '@orbitkv/objects'
 import { type Archive, clickHouseArchive, EncodedOrders, Orders, ordersErrors, ordersService } from '@orbitkv/orders'
 import { listenOrders, ordersRoutes } from '@orbitkv/orders-api'
 import type { TlsOptions } from '@orbitkv/runtime'
 import { parquetArchive } from 'orbitkv/orders'
-import { s3Settings } from '../../config/keys.ts'
 import type { Configuration } from '../../config/load.ts'
 import { type OrdersFile, readOrdersFile } from '../../config/orders-file.ts'
 import { readTlsFiles } from '../../config/pem.ts'
+import { s3Options } from '../../config/store-options.ts'
 import { unwritableSetting } from '../../config/written-paths.ts'
 import { accessRegistry } from '../access.ts'
 import { CertificateRenewal, type CertificateSource } from '../certificates.ts'
@@ -79,7 +78,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
 
 async function openArchive({ clickHouse, parquet }: OrdersFile, config: Configuration): Promise<Archive | undefined> {
   if (clickHouse !== undefined) return clickHouseArchive(clickHouse)
-  if (parquet !== undefined) return parquetArchive(parquet, s3Config.parse(s3Settings(config.get)))
+  if (parquet !== undefined) return parquetArchive(parquet, s3Options(config))
   return undefined
 }
 

@@ -4,7 +4,7 @@ import type { BackupReport } from '@orbitkv/backup'
 import { describeBackup } from '@orbitkv/restore'
 import { realDisk, resolvePath } from '@orbitkv/runtime'
 import type { Backup } from 'orbitkv'
-import { s3Settings } from '../../../config/keys.ts'
+import { s3Options } from '../../../config/store-options.ts'
 import { type Repository, readKey } from '../../../directory/backup/repository.ts'
 import { cliErrors } from '../../../errors.ts'
 import type { BackupResult } from '../../../server/jobs.ts'
@@ -19,7 +19,7 @@ export async function backUpByOwner(context: Context, repository: Repository, re
     kind: args.on('full') ? 'full' : 'incremental',
     bytesPerSecond: config.get('backup.bytes_per_second'),
     key: key && Buffer.from(key).toString('hex'),
-    s3: s3Settings(config.get),
+    s3: s3Options(config),
   })
   const manifest = (await repository.top.history(storeId)).manifests.find((one) => one.sequence === sequence)
   if (manifest === undefined) throw cliErrors.backup_elsewhere({ target: repository.where })

@@ -4,11 +4,10 @@
  */
 
 import { hasCode } from '@orbitkv/base'
-import { s3Config } from '@orbitkv/objects'
 import { Book, type Execution, type Order, type Recall, recallFrom, repairParquetArchive } from '@orbitkv/orders'
 import { realDisk } from '@orbitkv/runtime'
 import { encodePathSegment } from 'orbitkv/client'
-import { s3Settings } from '../../../config/keys.ts'
+import { s3Options } from '../../../config/store-options.ts'
 import { assertNotClusterNode } from '../../../directory/cluster.ts'
 import { readDirectory } from '../../../directory/stores.ts'
 import { escapeBytes } from '../../../text.ts'
@@ -27,7 +26,7 @@ export async function repairArchive(context: Context, target: string): Promise<n
   try {
     const url = serverUnlessLocal(context, 'http')
     const recall = await (url === undefined ? fromDirectory(context, opened) : fromServer(context, opened))
-    const s3 = s3Config.parse(s3Settings(config.get))
+    const s3 = s3Options(config)
     const report = await repairParquetArchive(target, { s3, recall, dryRun })
     const { files, repaired, unreadable, lost } = report
     if (files === 0) throw replayErrors.no_orders({ path: target, detail: ' in Parquet files' })
