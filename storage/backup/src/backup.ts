@@ -128,8 +128,8 @@ class Backup {
   async run(): Promise<BackupReport> {
     const { vault, disk, kind } = this.#options
     const { storeId } = this.#hold
-    const { chain: given, watchesTarget } = this.#options
-    const isCurrent = given?.storeId === storeId && !(watchesTarget && (await given.isOvertaken(vault)))
+    const { chain: given, watchesTarget, signal } = this.#options
+    const isCurrent = given?.storeId === storeId && !(watchesTarget && (await given.isOvertaken(vault, signal)))
     const chain = isCurrent ? given : await Chain.read(vault, storeId)
     const { newest } = chain
     if (newest === undefined) {

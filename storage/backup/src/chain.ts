@@ -1,5 +1,6 @@
 /** A store's newest backup chain: a full backup and those that followed it. The next backup continues from its end. */
 
+import { OrbitError } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import type { FilesHold } from '@orbitkv/engine'
 import { batchHeader, batchHeaderBytes } from '@orbitkv/log'
@@ -93,11 +94,19 @@ export class Chain {
     )
   }
 
-  /** Whether the target has a manifest after this chain's. The next one that any writer adds has one of two numbers. */
-  async isOvertaken(repository: BackupRepository): Promise<boolean> {
+  /**
+   * Whether the target has a manifest after this chain's. The next one that any writer adds has one of two numbers. A request that
+   * fails counts as no, because it must not stop a backup, and the next backup asks again.
+   */
+  async isOvertaken(repository: BackupRepository, signal: AbortSignal | undefined): Promise<boolean> {
     const has = (kind: BackupKind): Promise<boolean> =>
-      repository.has(manifestKey(this.storeId, nextSequence(kind, this.sequence)))
-    return (await has('archive')) || has('full')
+      repository.has(manifestKey(this.storeId, nextSequence(kind, this.sequence)), signal)
+    try {
+      return (await has('archive')) || (await has('full'))
+    } catch (error) {
+      if (!(error instanceof OrbitError)) throw error
+      return false
+    }
   }
 
   /** The fields that place the next manifest in order. */

@@ -118,9 +118,9 @@ export class BackupRepository {
   }
 
   /** Asks for the object itself, because some services list a new object only after a while. */
-  async has(key: string): Promise<boolean> {
+  async has(key: string, signal?: AbortSignal): Promise<boolean> {
     try {
-      return (await this.objects.head(key)) !== undefined
+      return (await this.objects.head(key, signal && { signal })) !== undefined
     } catch (error) {
       if (isLoss(error)) return false
       throw error

@@ -86,6 +86,8 @@ export class BackupSchedule {
   readonly #writer: Writer
   /** When another writer was last found, by the monotonic clock. */
   #rivalAtMs = Number.NEGATIVE_INFINITY
+  /** When its recent full backups finished, by the monotonic clock. */
+  readonly #fullsAtMs: number[] = []
   /** The full backups whose chains have lost an object, since the last check that passed. */
   readonly #brokenChains = new Set<number | undefined>()
   /** The error message of the last attempt, or empty if it succeeded. */
@@ -287,13 +289,26 @@ export class BackupSchedule {
     return undefined
   }
 
+  /**
+   * How many chains span the retention period, whatever a clock that has jumped ahead says. The settings give an estimate, until
+   * this schedule has run for that long.
+   */
+  #chainsMin(): number {
+    const { clock, config } = this.#options
+    const estimate = Math.floor(config.keep / config.fullEvery)
+    const oldest = this.#fullsAtMs.findLastIndex((atMs) => clock.monotonic() - atMs >= config.keep)
+    if (oldest === -1) return estimate
+    this.#fullsAtMs.splice(0, oldest)
+    return Math.min(estimate, this.#fullsAtMs.length)
+  }
+
   async #prune(storeId: string): Promise<void> {
     const { vault, clock, config, tell } = this.#options
     const { signal } = this.#stop
+    this.#fullsAtMs.push(clock.monotonic())
+    const chainsMin = this.#options.isStandalone ? this.#chainsMin() : 0
     try {
       const keepFrom = await this.#options.keepFrom?.()
-      // The clock may have jumped ahead, so the retention period must also have passed by the count of full backups.
-      const chainsMin = this.#options.isStandalone ? Math.floor(config.keep / config.fullEvery) : 0
       const report = await pruneBackups({ vault, clock, storeId, keepMs: config.keep, keepFrom, chainsMin, signal })
       if (report.backupsRemoved + report.piecesRemoved > 0 || 'backupsRetained' in report)
         tell({ kind: 'pruned', ...report })

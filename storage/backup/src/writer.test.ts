@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { day, hour, minute, Random } from '@orbitkv/base'
+import { objectsErrors } from '@orbitkv/objects'
 import { backupConfig } from './config.ts'
 import { assertSameState, Fixture, stateOf } from './fixture-suite.ts'
 import type { Moment } from './plan.ts'
@@ -91,6 +92,49 @@ test('a copy that takes no write leaves the target to the store, whether it is o
     assert.deepEqual([own.schedule.hasRival, other.schedule.hasRival], [isOld, true])
     assertSameState((await restored(live)).state, live.newest.state, 'the newest state')
   }
+})
+
+test('a target that refuses the search for another writer still gets its archives', async (t) => {
+  const fixture = await opened(t)
+  const { objects } = fixture.vault
+  const { schedule } = scheduleOf(fixture)
+  const { signal } = new AbortController()
+  await schedule.request('full')
+  t.mock.method(objects, 'head', async (key: string) => {
+    throw objectsErrors.denied({ operation: 'checking', key, where: objects.where, reason: 'AccessDenied' })
+  })
+  await schedule.archiveRest(signal)
+  t.mock.restoreAll()
+  await fixture.writes(3)
+  await schedule.archiveRest(signal)
+  assertSameState((await restored(fixture)).state, fixture.newest.state, 'the newest state')
+})
+
+test('the search for another writer takes two requests, which a stop can abort', async (t) => {
+  const fixture = await opened(t)
+  const { schedule } = scheduleOf(fixture)
+  await schedule.request('full')
+  const head = t.mock.method(fixture.vault.objects, 'head')
+  const { signal } = new AbortController()
+  await schedule.archiveRest(signal)
+  assert.deepEqual(
+    head.mock.calls.map((call) => call.arguments[1]?.signal),
+    [signal, signal],
+  )
+})
+
+test('a server that makes fewer full backups than its settings say keeps them no longer than the retention period', async (t) => {
+  const fixture = await opened(t)
+  const { schedule } = scheduleOf(fixture, fixture.vault, { fullEvery: hour, keep: 8 * hour })
+  for (let count = 0; count < 8; count++) {
+    fixture.clock.advance(3 * hour)
+    await schedule.request('full')
+  }
+  const kept = await fixture.vault.manifests(await pickStore(fixture.vault, undefined))
+  assert.deepEqual(
+    kept.map(({ chainNumber }) => chainNumber),
+    [5, 6, 7, 8],
+  )
 })
 
 test('a schedule whose clock jumps ahead by a year prunes by the count of its full backups', async (t) => {
