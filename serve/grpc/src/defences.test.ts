@@ -3,6 +3,8 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { describe, type TestContext, test } from 'node:test'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
 import { KiB, MiB } from '@orbitkv/base'
 import { nativeHttp2 } from '@orbitkv/native'
 import { http2Codes, http2Limits } from './call-stream.ts'
@@ -31,11 +33,22 @@ const times = (count: number, make: (stream: number) => Buffer, first = 1): Buff
   Buffer.concat(Array.from({ length: count }, (_, index) => make(first + 2 * index)))
 const ping = http2Frame(types.ping, 0, 0, Buffer.alloc(8))
 
+setFlagsFromString('--expose-gc')
+const collectGarbage: () => void = runInNewContext('gc')
+
+function liveBytes(): number {
+  // The second collection waits until the first has freed its buffers.
+  collectGarbage()
+  collectGarbage()
+  const { heapUsed, arrayBuffers } = process.memoryUsage()
+  return heapUsed + arrayBuffers
+}
+
 async function start(t: TestContext, http2: Http2Implementation, buffersBytesMax = 1024 * MiB) {
   const gate = Promise.withResolvers<void>()
   const signals: AbortSignal[] = []
   const routes = [
-    unary(method('/echo'), async (request) => request),
+    unary({ ...method('/echo'), jsonPaths: ['/echo'] }, async (request) => request),
     unary(method('/header'), async ({ text }, call) => ({ text: call.header(text) ?? 'absent' })),
     unary(method('/large'), async () => megabyte),
     bidiStream(method('/late'), async (requests, call) => {
@@ -163,6 +176,55 @@ for (const http2 of ['node', 'native'] as const) {
       assert.deepEqual((await raw.take(types.data, 1)).payload, frame(Text, { text: String(text.length) }))
     })
 
+    test('streams that send ahead of their handlers wait, however small the shared budget is', async (t) => {
+      const { open, gate } = await start(t, http2, 4 * MiB)
+      const raw = await open()
+      const ahead = Buffer.concat(Array(100).fill(frame(Text, { text: 'x'.repeat(10_000) })))
+      raw.send(times(8, (stream) => Buffer.concat([request(stream, '/late'), data(stream, ahead)])))
+      await raw.roundTrip()
+      gate.resolve()
+      await until(() => raw.socket.destroyed || raw.frames.filter(({ type }) => type === types.headers).length === 16)
+      const replies = raw.frames.filter(({ type }) => type === types.data).map(({ payload }) => payload)
+      assert.deepEqual(Buffer.concat(replies), Buffer.concat(Array(800).fill(frame(Text, { text: '10000' }))))
+    })
+
+    test('open calls with large tokens leave room for other requests', async (t) => {
+      const { open, server, client } = await start(t, http2, 4 * MiB)
+      const raw = await open()
+      raw.send(times(150, (stream) => request(stream, '/late', field('token', 't'.repeat(16_000)))))
+      await raw.roundTrip()
+      assert.equal(server.openCalls, 150)
+      const text = 'x'.repeat(100_000)
+      assert.equal((await client.call(method('/echo'), { text })).text, text)
+    })
+
+    test('requests that arrive a byte at a time keep only their own bytes', async (t) => {
+      const { open, gate } = await start(t, http2)
+      const raw = await open()
+      const text = 'x'.repeat(20_000)
+      const framed = frame(Text, { text })
+      const bodies = [framed, framed, Buffer.from(JSON.stringify({ text }))]
+      const post = Object.entries({ ':method': 'POST', ':scheme': 'http', ':authority': 'test', ':path': '/echo' })
+      const json = http2Frame(types.headers, flags.endHeaders, 5, Buffer.concat(post.map((pair) => field(...pair))))
+      raw.send(windowSetting(MiB), request(1, '/echo'), request(3, '/late'), json)
+      const bytesAt = (at: number): Buffer =>
+        times(3, (stream) => data(stream, bodies[stream >> 1]!.subarray(at, at + 1), false))
+      const unknown = http2Frame(99, 0, 0, Buffer.alloc(16 * KiB))
+      const before = liveBytes()
+      // Frames that the server ignores make each read large.
+      for (let at = 0; at < text.length; at += 100) {
+        raw.send(...Array.from({ length: 100 }, (_, index) => bytesAt(at + index)), unknown, unknown, unknown)
+        await raw.roundTrip()
+      }
+      const keptBytes = liveBytes() - before
+      assert.ok(keptBytes < 1.5 * MiB, `${keptBytes} bytes are kept for 60,000`)
+      raw.send(times(3, (stream) => data(stream, bodies[stream >> 1]!.subarray(text.length))))
+      gate.resolve()
+      assert.deepEqual((await raw.take(types.data, 1)).payload, framed.subarray(0, 16 * KiB))
+      assert.deepEqual((await raw.take(types.data, 3)).payload, frame(Text, { text: String(text.length) }))
+      assert.deepEqual((await raw.take(types.data, 5)).payload, bodies[2]!.subarray(0, 16 * KiB))
+    })
+
     test('a client that does not read is evicted to keep the shared budget', async (t) => {
       const { open, clients, assertDropped } = await start(t, http2, 8 * MiB)
       const raw = await open()
@@ -191,7 +253,7 @@ for (const http2 of ['node', 'native'] as const) {
       for (const close of ['destroy', 'resetAndDestroy', 'end'] as const) {
         const raw = await open()
         raw.send(request(1, '/endless'), request(3, '/late'), data(3, hello, false))
-        raw.send(request(5, '/echo', field('a', 'b'.repeat(9000))), data(5, hello.subarray(0, 7), false))
+        raw.send(request(5, '/echo', field('a', 'b'.repeat(40_000))), data(5, hello.subarray(0, 7), false))
         await raw.roundTrip()
         raw.send(request(7, '/echo').subarray(0, 40))
         raw.socket[close]()
@@ -234,6 +296,24 @@ describe('native limits', { skip: noNativeHttp2 }, () => {
     // A connection that is alone may use more than its share, so it is evicted instead of refused.
     raw.send(times(1000, (stream) => request(stream, '/late', bomb(60)), 43))
     await assertDropped(raw)
+  })
+
+  test('unread requests count towards the shared budget past 256 MiB, until their calls end', async (t) => {
+    const { open, clients, assertDropped } = await start(t, 'native', 4 * MiB)
+    const raw = await open()
+    const window = Buffer.alloc(MiB)
+    const fill = (stream: number): Buffer => Buffer.concat([request(stream, '/late'), data(stream, window, false)])
+    for (let index = 0; index < 258; index++) {
+      raw.send(fill(1 + 2 * index))
+      await raw.roundTrip()
+    }
+    assert.equal(clients.bufferedBytes, 2 * MiB)
+    raw.send(times(3, fill, 1001))
+    await assertDropped(raw)
+    const next = await open()
+    next.send(fill(1))
+    await next.roundTrip()
+    assert.equal(clients.bufferedBytes, 0)
   })
 
   test('new streams are refused while 512 MiB is queued, and the connection ends after 100 refusals', async (t) => {

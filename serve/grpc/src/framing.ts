@@ -2,6 +2,7 @@
 
 import { gunzipSync } from 'node:zlib'
 import protobuf from 'protobufjs/minimal.js'
+import { GrowingBuffer } from './growing-buffer.ts'
 import type { Encoded, Init, Message } from './message.ts'
 import type { WithPages } from './paged.ts'
 import { GrpcError, status } from './status.ts'
@@ -36,8 +37,7 @@ export class FrameReader<Value> {
   readonly #type: Message<Value>
   readonly #messageBytesMax: number
   readonly #onBuffered: (bytes: number) => void
-  #chunks: Buffer[] = []
-  #bufferedBytes = 0
+  readonly #incomplete = new GrowingBuffer()
   #neededBytes = prefixBytes
 
   /** `onBuffered` is told how many bytes wait for the rest of their message, and may throw to refuse them. */
@@ -51,21 +51,23 @@ export class FrameReader<Value> {
   push(chunk: Buffer): Value[] {
     try {
       const messages = this.#split(chunk)
-      this.#onBuffered(this.#bufferedBytes)
+      this.#onBuffered(this.#incomplete.length)
       return messages
     } catch (error) {
       // The peer may keep the failed stream, and so this reader, open.
-      this.#chunks = []
+      this.#incomplete.take()
       throw error
     }
   }
 
   #split(chunk: Buffer): Value[] {
     const messages: Value[] = []
-    this.#chunks.push(chunk)
-    this.#bufferedBytes += chunk.length
-    if (this.#bufferedBytes < this.#neededBytes) return messages
-    const bytes = this.#chunks.length === 1 ? chunk : Buffer.concat(this.#chunks)
+    let bytes = chunk
+    if (this.#incomplete.length > 0) {
+      this.#incomplete.append(chunk, this.#neededBytes)
+      if (this.#incomplete.length < this.#neededBytes) return messages
+      bytes = this.#incomplete.take()
+    }
     let offset = 0
     for (;;) {
       this.#neededBytes = prefixBytes + (bytes.length - offset < prefixBytes ? 0 : this.#lengthAt(bytes, offset))
@@ -74,14 +76,13 @@ export class FrameReader<Value> {
       messages.push(this.#decode(bytes.subarray(offset + prefixBytes, end), bytes[offset] !== 0))
       offset = end
     }
-    this.#bufferedBytes = bytes.length - offset
-    this.#chunks = this.#bufferedBytes === 0 ? [] : [bytes.subarray(offset)]
+    if (offset < bytes.length) this.#incomplete.append(bytes.subarray(offset), this.#neededBytes)
     return messages
   }
 
   async *read(chunks: AsyncIterable<Buffer>): AsyncGenerator<Value> {
     for await (const chunk of chunks) yield* this.push(chunk)
-    if (this.#bufferedBytes > 0) throw new GrpcError(status.internal, 'unexpected EOF')
+    if (this.#incomplete.length > 0) throw new GrpcError(status.internal, 'unexpected EOF')
   }
 
   #lengthAt(bytes: Buffer, offset: number): number {

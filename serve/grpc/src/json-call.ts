@@ -5,6 +5,7 @@
 
 import { Readable } from 'node:stream'
 import { exceededJsonLimit } from '@orbitkv/base'
+import { GrowingBuffer } from './growing-buffer.ts'
 import type { Message } from './message.ts'
 import type { Route } from './route.ts'
 import { ServerCall } from './server-call.ts'
@@ -58,16 +59,15 @@ export class JsonCall extends ServerCall {
   }
 
   async #readBody(bytesMax: number): Promise<string> {
-    const chunks: Buffer[] = []
-    let bytes = 0
+    const received = new GrowingBuffer()
     for await (const chunk of this.chunks()) {
-      bytes += chunk.length
+      const bytes = received.length + chunk.length
       if (bytes > bytesMax) throw new GrpcError(status.resourceExhausted, `request body exceeds ${bytesMax} bytes`)
       this.holdInput(bytes)
-      chunks.push(chunk)
+      received.append(chunk, bytesMax)
     }
     this.holdInput(0)
-    const body = Buffer.concat(chunks)
+    const body = received.take()
     if (exceededJsonLimit(body, jsonLimits) !== undefined) {
       const { valuesMax, depthMax } = jsonLimits
       throw new GrpcError(status.resourceExhausted, `request body exceeds ${valuesMax} values or ${depthMax} levels`)

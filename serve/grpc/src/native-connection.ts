@@ -21,8 +21,8 @@ import { SlotTable } from './slot-table.ts'
 
 /** More than fits in the nine frames that a header block may have, unless it repeats fields. */
 const headerBytesMax = 256 * KiB
-/** Headers up to this size are part of a stream's fixed cost. Larger ones count as an incomplete request. */
-const freeHeaderBytes = 4 * KiB
+/** Room for large tokens, and about what an open watch costs anyway. Larger headers count as an incomplete request. */
+const freeHeaderBytes = 32 * KiB
 const readBytesMax = 64 * KiB
 const bufferBytes = 256 * KiB
 /** Enough for a read of the smallest frames, and for closing every stream at once. */

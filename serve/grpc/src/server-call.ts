@@ -3,6 +3,7 @@
 import type { ClientEntry } from '@orbitkv/access'
 import { type Clock, type Timer, TimeSlice } from '@orbitkv/runtime'
 import { type CallStream, http2Codes, type StreamListener } from './call-stream.ts'
+import { GrowingBuffer } from './growing-buffer.ts'
 import type { Message } from './message.ts'
 import { PagedResponse } from './paged.ts'
 import type { CallObserver, Peer, Route, StreamCall } from './route.ts'
@@ -22,6 +23,12 @@ const timeoutUnitsMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_0
 const timeoutMsMax = 2 ** 31 - 1
 /** The client is paused while this much of its request waits for the handler. */
 const unreadBytesMax = 64 * 1024
+/**
+ * A client that sends ahead of its handlers keeps to its windows, and must not be evicted for that. Unread bytes therefore count
+ * towards the shared buffers only once the calls of this thread have this many.
+ */
+const freeUnreadBytes = 256 * 1024 * 1024
+let threadUnreadBytes = 0
 
 export abstract class ServerCall implements StreamCall<unknown>, StreamListener {
   readonly peer: Peer
@@ -39,8 +46,9 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
   #controller: AbortController | undefined
   #draining: Promise<void> | undefined
   #endDraining: (() => void) | undefined
-  #unread: Buffer[] | undefined
-  #unreadBytes = 0
+  #unread: GrowingBuffer | undefined
+  /** The part of `#unread` that counts towards the shared buffers. */
+  #heldUnreadBytes = 0
   #isRequestComplete = false
   #wakeReader: (() => void) | undefined
   #wasWaiting = false
@@ -101,11 +109,14 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
 
   onData(chunk: Buffer): void {
     if (this.phase === 'ended') return
-    this.#unread ??= []
-    this.#unread.push(chunk)
-    this.#unreadBytes += chunk.length
-    this.client.hold(chunk.length)
-    if (this.#unreadBytes >= unreadBytesMax) this.stream.pause()
+    this.#unread ??= new GrowingBuffer()
+    this.#unread.append(chunk, Number.POSITIVE_INFINITY)
+    if (this.#unread.length >= unreadBytesMax) this.stream.pause()
+    threadUnreadBytes += chunk.length
+    if (threadUnreadBytes > freeUnreadBytes) {
+      this.#heldUnreadBytes += chunk.length
+      this.client.hold(chunk.length)
+    }
     this.#wakeReader?.()
   }
 
@@ -137,9 +148,8 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
   /** The request's bytes. They stop early if the server ends the call. Throws if the client abandons it. */
   protected async *chunks(): AsyncGenerator<Buffer> {
     while (this.phase !== 'ended') {
-      const unread = this.#takeUnread()
-      if (unread !== undefined) {
-        const chunk = unread.length === 1 ? unread[0]! : Buffer.concat(unread)
+      const chunk = this.#takeUnread()
+      if (chunk !== undefined) {
         this.observer?.received(chunk.length)
         yield chunk
       } else if (this.#isRequestComplete) return
@@ -152,13 +162,14 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
     if (this.#isAbandoned) throw cancelled()
   }
 
-  #takeUnread(): Buffer[] | undefined {
-    const unread = this.#unread
+  #takeUnread(): Buffer | undefined {
+    const unread = this.#unread?.take()
     if (unread === undefined) return undefined
-    if (this.#unreadBytes >= unreadBytesMax) this.stream.resume()
-    this.client.hold(-this.#unreadBytes)
     this.#unread = undefined
-    this.#unreadBytes = 0
+    if (unread.length >= unreadBytesMax) this.stream.resume()
+    threadUnreadBytes -= unread.length
+    this.client.hold(-this.#heldUnreadBytes)
+    this.#heldUnreadBytes = 0
     return unread
   }
 
