@@ -5,10 +5,13 @@ import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { type TestContext, test } from 'node:test'
 import { MiB } from '@orbitkv/base'
+import { missingOpenssl } from '@orbitkv/runtime/certificates'
 import { Redis } from 'ioredis'
 import { temporaryFolder } from '../support/files.ts'
 import { startServer } from '../support/orbit.ts'
+import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
+import { makeCertificates } from '../verdict/setups.ts'
 import { firingAlerts, highest, noPromtool, scrape } from './prometheus.ts'
 
 async function serve(t: TestContext, flags: readonly string[], env = {}) {
@@ -27,7 +30,19 @@ for (const workers of [1, 2]) {
     const isFiring = async (): Promise<boolean> => firingAlerts(await metrics()).includes('OrbitMemoryHigh/maxmemory')
     assert.equal(await info('used_memory').then(Number).then(Boolean), true)
     await redis.config('SET', 'maxmemory', 4 * MiB)
-    assert.deepEqual([await info('used_memory'), await isFiring()], ['0', false])
+    assert.deepEqual([await info('used_memory'), await isFiring()], ['1', false])
+    let peak = 1
+    const assertConsistent = async (): Promise<void> => {
+      const text = await redis.info('memory')
+      const field = (name: string): string => new RegExp(`^used_memory${name}:(.*)`, 'm').exec(text)![1]
+      const used = Number(field(''))
+      peak = Math.max(peak, used)
+      assert.deepEqual(
+        [Number(field('_peak')), field('_peak_perc'), Number(field('_dataset')) + Number(field('_overhead'))],
+        [peak, `${((100 * used) / peak).toFixed(2)}%`, used],
+      )
+      assert.equal(field('_human') === field('_peak_human'), used === peak)
+    }
     // The keys of each tag go to one shard, and the two tags to different ones.
     for (const tag of ['a', 'b']) {
       let count = 0
@@ -39,8 +54,13 @@ for (const workers of [1, 2]) {
       assert.equal(Number(await info('used_memory')), workers * bytes)
       assert.equal(highest(await metrics(), /^orbit_maxmemory_used_bytes/), bytes)
       assert.ok(workers * bytes > 0.95 * 4 * MiB && (await isFiring()))
-      if (tag === 'a') await redis.flushall()
-      await eventually(async () => tag === 'b' || (await info('maxmemory_used')) === '0')
+      await assertConsistent()
+      if (tag === 'b') break
+      await redis.flushall()
+      await eventually(async () => (await info('maxmemory_used')) === '0')
+      await redis.set('{b}small', 'v')
+      await assertConsistent()
+      await redis.del('{b}small')
     }
     await redis.config('SET', 'maxmemory-policy', 'allkeys-lru')
     await eventually(async () => !(await isFiring()))
@@ -74,4 +94,25 @@ test('a full listener counts the connections that it drops', async (t) => {
     await Promise.all(sockets.map((socket) => socket.destroyed || once(socket.end(), 'close')))
     assert.equal(highest(await metrics(), new RegExp(`^orbit_listener_dropped_total.*"${listener}"`)), dropped)
   }
+})
+
+test('a TLS port counts the connections that find no room for a handshake', { skip: missingOpenssl() }, async (t) => {
+  const { certificateFile, keyFile } = makeCertificates(temporaryFolder(t).path).server
+  const port = await freePort()
+  const { metrics } = await serve(t, [], {
+    ORBIT_REDIS_TLS_PORT: String(port),
+    ORBIT_REDIS_TLS_CERT_FILE: certificateFile,
+    ORBIT_REDIS_TLS_KEY_FILE: keyFile,
+    ORBIT_REDIS_TLS_AUTH_CLIENTS: 'no',
+  })
+  const sockets: Socket[] = []
+  t.after(() => sockets.map((socket) => socket.destroy()))
+  // Clients that say nothing each keep one of the 1,024 places.
+  while (sockets.length < 1024 + 5) {
+    const socket = connect(port, '127.0.0.1').on('error', () => {})
+    sockets.push(socket.resume())
+    await once(socket, 'connect')
+  }
+  await eventually(() => sockets.filter(({ destroyed }) => destroyed).length >= 5)
+  assert.equal(highest(await metrics(), /^orbit_listener_dropped_total.*"tls"/), 5)
 })

@@ -134,13 +134,21 @@ function clients({ server, limits }: Call): Lines {
   }
 }
 
+/** The highest `used_memory` that each shard has reported while `maxmemory` was set. */
+const limitedPeaks = new WeakMap<object, number>()
+
 function memory({ server }: Call): Lines {
   const { usedBytes: allocated, peakBytes, heapTotalBytes, residentBytes: rss } = processMemory()
   const { store } = server.info()
   const { bytesMax } = server.memoryLimit
-  // Monitoring tools divide `used_memory` by `maxmemory`. Each shard has an equal share of that, so the fullest decides.
-  const used = bytesMax === 0 ? allocated : Math.round(store.cacheUsedRatio * bytesMax)
-  const peak = Math.max(peakBytes, used)
+  let [used, peak, dataset] = [allocated, peakBytes, store.indexBytes]
+  if (bytesMax > 0) {
+    // Monitoring tools divide `used_memory` by `maxmemory`. Each shard has an equal share of that, so the fullest decides.
+    // They also divide by `used_memory`, which is never 0 in Redis.
+    used = dataset = Math.max(1, Math.round(store.cacheUsedRatio * bytesMax))
+    peak = Math.max(used, limitedPeaks.get(server.memoryLimit) ?? 0)
+    limitedPeaks.set(server.memoryLimit, peak)
+  }
   return {
     used_memory: used,
     used_memory_human: formatBytes(used),
@@ -149,10 +157,10 @@ function memory({ server }: Call): Lines {
     used_memory_peak: peak,
     used_memory_peak_human: formatBytes(peak),
     used_memory_peak_perc: percentOf(used, peak),
-    used_memory_overhead: Math.max(0, allocated - store.indexBytes),
+    used_memory_overhead: Math.max(0, used - dataset),
     used_memory_startup: 0,
-    used_memory_dataset: store.indexBytes,
-    used_memory_dataset_perc: percentOf(store.indexBytes, allocated),
+    used_memory_dataset: dataset,
+    used_memory_dataset_perc: percentOf(dataset, used),
     allocator_allocated: allocated,
     allocator_active: heapTotalBytes,
     allocator_resident: rss,

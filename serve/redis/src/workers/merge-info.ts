@@ -7,8 +7,6 @@
 const summed =
   /^(orbitkv_shards|connected_clients|cluster_connections|blocked_clients|clients_in_timeout_table|pubsub\w*|mem_clients_normal|used_memory_dataset|maxmemory_used|rdb_changes_since_last_save|aof_current_size|log_(revision|segments|syncs)|disk_bytes|total_(?!system)\w+|instantaneous_\w+|rejected_connections|cut_connections|expired_keys|evicted_keys|keyspace_(hits|misses)|turns(_withheld)?|acl_access_denied_\w+|rate_limited_commands)$/
 const largest = /^(orbitkv_has_typed_keyspaces|client_recent_max_\w+|event_loop_lag_usec|write_duration_p99_usec)$/
-/** While `maxmemory` is set, these come from the shard that is nearest to its share of it. */
-const ofFullest = /^used_memory(_peak)?(_human|_perc)?$/
 /** Status fields, whose value is `ok` or `err`. */
 const status = /_status$/
 /** Lines whose value is a list of `name=number` fields. A shard omits the lines for which it has no data. */
@@ -45,18 +43,31 @@ function sectionsOf(text: string): Map<string, Map<string, string>> {
 }
 
 function* mergeSection(first: Lines, others: readonly Lines[]): Iterable<string> {
-  const usedBy = (lines: Lines): number => Number(lines.get('used_memory') ?? 0)
-  const limited = Number(first.get('maxmemory')) > 0 ? others : []
-  const fullest = limited.reduce((most, lines) => (usedBy(lines) > usedBy(most) ? lines : most), first)
-  for (const [name, own] of first) {
-    const value = ofFullest.test(name) ? (fullest.get(name) ?? own) : own
+  const limited = Number(first.get('maxmemory')) > 0 ? limitedMemory([first, ...others]) : {}
+  for (const [name, value] of first) {
     const values = [value, ...others.map((lines) => lines.get(name)).filter((found) => found !== undefined)]
-    yield `${name}:${merge(name, values)}`
+    yield `${name}:${limited[name] ?? merge(name, values)}`
   }
   const missing = new Set(others.flatMap((lines) => [...lines.keys()]).filter((name) => !first.has(name)))
   for (const name of [...missing].sort()) {
     if (!withFields.test(name)) continue
     yield `${name}:${sumOfFields(others.map((lines) => lines.get(name) ?? ''))}`
+  }
+}
+
+/** While `maxmemory` is set, the shard that is nearest to its share of it speaks for all. */
+function limitedMemory(shards: readonly Lines[]): Record<string, string | undefined> {
+  const highest = (name: string): Lines =>
+    shards.reduce((most, lines) => (Number(lines.get(name)) > Number(most.get(name)) ? lines : most))
+  const [fullest, highestEver] = [highest('used_memory'), highest('used_memory_peak')]
+  const [used, peak] = [fullest.get('used_memory'), highestEver.get('used_memory_peak')]
+  return {
+    used_memory: used,
+    used_memory_human: fullest.get('used_memory_human'),
+    used_memory_dataset: used,
+    used_memory_peak: peak,
+    used_memory_peak_human: highestEver.get('used_memory_peak_human'),
+    used_memory_peak_perc: `${((100 * Number(used)) / Number(peak)).toFixed(2)}%`,
   }
 }
 
