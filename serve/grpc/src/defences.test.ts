@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
+import net from 'node:net'
 import { describe, type TestContext, test } from 'node:test'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -81,6 +82,26 @@ async function assertEchoes(raw: RawClient, stream: number, ...fields: Buffer[])
 
 for (const http2 of ['node', 'native'] as const) {
   describe(http2, { skip: http2 === 'native' && noNativeHttp2 }, () => {
+    test('a full listener counts the connections that it drops, and has room again when one closes', async (t) => {
+      const created = t.mock.method(net, 'createServer')
+      const { server, clients, assertServes } = await start(t, http2)
+      const listener = created.mock.calls[0].result!
+      // The real limit is beyond the file descriptors that most test processes may have.
+      listener.maxConnections = 2
+      await assertServes()
+      const connect = (): net.Socket => net.connect(server.port, '127.0.0.1').on('error', () => {})
+      for (const dropped of [1, 2]) {
+        const held = connect()
+        held.write('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n')
+        await once(held, 'data')
+        await once(connect().resume(), 'close')
+        assert.equal(clients.turnedAway.etcd, dropped)
+        held.destroy()
+        await until(() => clients.entries.size === 1)
+      }
+      await assertServes()
+    })
+
     test('a request may have 128 headers, and one with more loses only its stream', async (t) => {
       const raw = await (await start(t, http2)).open()
       const fields = Array<Buffer>(http2Limits.headersMax - 5).fill(field('a', 'b'))
