@@ -49,7 +49,7 @@ test('the check ends with its findings, and only --strict fails for a note', asy
   for (const [toml, plainEnd, strictEnd] of [
     ['', /this machine\n\nok: orbit.toml\n$/, undefined],
     ['http.host = "127.0.0.1"', /has no effect.*\n\nok: orbit.toml\n$/, /\n1 note: orbit.toml\n$/],
-    ['server.workers = 2', /single store.*\n\nwill not start: orbit.toml\n$/, /\nwill not start: orbit.toml\n$/],
+    ['server.workers = 2', /single store.*\n\nok: orbit.toml .*will not start.*\n$/, /\nwill not start: orbit.toml\n$/],
   ] as const) {
     write('orbit.toml', toml)
     const [plain, strict] = [await run('config check'), await run('config check --strict')]
@@ -68,20 +68,32 @@ test('the check ends with its findings, and only --strict fails for a note', asy
 })
 
 test('ACL SAVE is no consent to open access, and keeps the consent of a person', async (t) => {
-  const { serve, run, write, read } = place(t, { ORBIT_REDIS_ACL_FILE: 'users.acl', ORBIT_SERVER_WORKERS: '2' })
+  const settings = { ORBIT_REDIS_ACL_FILE: 'users.acl', ORBIT_SERVER_WORKERS: '2' }
+  const { serve, run, write, read, folder } = place(t, settings)
+  const marker = join(folder, 'users.acl.open')
   write('users.acl', 'user admin on >secret ~* +@all\n')
   let server = await serve()
   for (let save = 0; save < 2; save++) await server.redis.acl('SAVE')
+  // Redis 6.2, Redis 7 and Valkey 9 refuse any other line, even a comment.
+  assert.match(read('users.acl'), /^(user .*\n)+$/)
   await server.stop()
-  assert.match((await run('config check')).stdout, /^note .*ACL SAVE wrote the default user/m)
+  assert.match((await run('config check')).stdout, /^note .*ACL SAVE wrote the default user.*users\.acl\.open/m)
   assert.deepEqual(JSON.parse((await run('config check --json')).stdout).notes, [])
-  server = await serve()
+  server = await serve({ username: 'admin', password: 'secret' })
   await server.warnsOf('open-default')
-  write('users.acl', read('users.acl').replace(/^#.*\n/, ''))
+  fs.rmSync(marker)
   await server.warnsOf()
   await server.redis.acl('SAVE')
-  assert.doesNotMatch(read('users.acl'), /^#/m)
   assert.equal((await run('config check --strict')).code, 0)
+  for (const [rule, isMarked] of [
+    ['off', false],
+    ['on', true],
+    ['off', false],
+  ] as const) {
+    await server.redis.acl('SETUSER', 'default', rule)
+    await server.redis.acl('SAVE')
+    assert.equal(fs.existsSync(marker), isMarked)
+  }
 })
 
 test('a leaked password that a start brings back is named until it is replaced, whatever else changes', async (t) => {
@@ -131,6 +143,20 @@ test('an edited setting is named by the status, by a reload and by the check, wi
   assert.doesNotMatch(stdout + server.run.output, /hunter/)
   write('orbit.toml', 'redis.requirepass = "hunter2"')
   await server.warnsOf()
+})
+
+test('neither an unusable record nor a senseless edit stops a server', async (t) => {
+  const { serve, run, write, folder } = place(t)
+  await run('put key value')
+  fs.mkdirSync(join(folder, 'data/in-force/other'), { recursive: true })
+  write('orbit.toml', '')
+  const server = await serve()
+  await server.run.says(/cannot record the users in force/, 'stderr')
+  write('orbit.toml', 'persistence.mmap.data_dir = "a\\u0000b"')
+  await server.warnsOf('next-start')
+  write('orbit.toml', '')
+  await server.warnsOf()
+  assert.equal(await server.redis.get('key'), 'value')
 })
 
 test('the golden record, and the deleted users that release 0.9.0 recorded, name a user who returns', async (t) => {

@@ -18,8 +18,6 @@ import { cliErrors } from '../errors.ts'
 /** One character per byte, because names and patterns need not be UTF-8. */
 const encoding = 'latin1'
 const ownerOnly = 0o600
-/** ACL SAVE puts this above an open default user that no person has listed, so that its line does not count as a choice. */
-const savedOpenComment = '# ACL SAVE found the default user without a password. Delete this line if that is intended.\n'
 const defaultLine = /^[ \t]*user[ \t]+default(?!\S)/im
 const openDefaultLine = /^[ \t]*user[ \t]+default(?=[ \t])(?=.*[ \t]on(?!\S)).*[ \t]nopass(?!\S)/im
 
@@ -39,11 +37,8 @@ export function usersFile(path: string, { directory, marks }: UsersFileOptions):
   }
   const saves = new Mutex()
   let newestText = ''
-  const withComment = (text: string): string => {
-    if (!openDefaultLine.test(text) || isSavedOpen(text)) return text
-    const before = peekAt(path) ?? ''
-    return openDefaultLine.test(before) && !isSavedOpen(before) ? text : savedOpenComment + text
-  }
+  const openMarker = openMarkerOf(path)
+  const opensUnasked = (text: string): boolean => listsOpenDefault(text) && !listsOpenDefault(peekAt(path) ?? '')
   return {
     path,
     read({ isStart = false } = {}) {
@@ -59,18 +54,21 @@ export function usersFile(path: string, { directory, marks }: UsersFileOptions):
       return ''
     },
     writeAsync(text) {
-      newestText = withComment(text)
+      newestText = text
       return saves.run(async () => {
         // A `write` may have overtaken this one, and its text must be the one that stays.
         do {
           text = newestText
+          if (opensUnasked(text)) await replaceOffLoop(openMarker, '')
           await replaceOffLoop(path, text)
+          if (!listsOpenDefault(newestText)) await rm(openMarker, { force: true })
         } while (text !== newestText)
         if (marks && marker !== undefined && !existsSync(marker)) await replaceOffLoop(marker, '')
       })
     },
     write(text) {
-      newestText = withComment(text)
+      newestText = text
+      if (opensUnasked(text)) closeSync(openSync(openMarker, 'a', ownerOnly))
       const temporary = `${path}.tmp`
       // Remove any leftover temporary file, which may have looser permissions or be a symbolic link.
       rmSync(temporary, { force: true })
@@ -82,6 +80,7 @@ export function usersFile(path: string, { directory, marks }: UsersFileOptions):
         closeSync(descriptor)
       }
       renameSync(temporary, path)
+      if (!listsOpenDefault(text)) rmSync(openMarker, { force: true })
       syncDirectory(dirname(path))
       mark()
     },
@@ -92,14 +91,16 @@ export function listsDefault(text: string): boolean {
   return defaultLine.test(text)
 }
 
-/** Whether the text leaves the default user open only because ACL SAVE has written it so. */
-export function isSavedOpen(text: string): boolean {
-  return text.includes(savedOpenComment) && openDefaultLine.test(text)
+export function listsOpenDefault(text: string): boolean {
+  return openDefaultLine.test(text)
 }
 
-/** The text as ACL SAVE gave it. */
-export function withoutComment(text: string): string {
-  return text.replace(savedOpenComment, '')
+/**
+ * The empty file that ACL SAVE leaves when it lists an open default user that no person had listed. A comment in the ACL file
+ * cannot say that, because Redis 7 and Valkey 9 refuse comments.
+ */
+export function openMarkerOf(path: string): string {
+  return `${path}.open`
 }
 
 /** The file's contents, unless it is unusable or a pipe, which can be read only once. */

@@ -56,9 +56,12 @@ function checkLines({ output: { styles } }: Context, config: Checked, isStrict: 
     ...faults.map((fault) => `${styles.bad('error')}  ${faultLine(fault)}`),
   ]
   const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
+  const isRefused = faults.length === 0 && Boolean(verdict?.refusals.length)
+  // The line starts with `ok` whenever the exit code is 0, because the configuration may be meant for another machine.
+  const caveat = isRefused && !isStrict ? ` (but a server ${styles.bad('will not start')} here)` : ''
   let result = styles.good('ok')
   if (faults.length > 0) result = styles.bad(counted(faults.length, 'error'))
-  else if (verdict?.refusals.length) result = styles.bad('will not start')
+  else if (isStrict && isRefused) result = styles.bad('will not start')
   else if (isStrict && notes.length > 0) result = styles.bad(counted(notes.length, 'note'))
   const sections = [
     table([['key', 'value', 'from'], ...acted.map((value) => [value.key.path, shownValue(value), value.origin.label])]),
@@ -67,7 +70,7 @@ function checkLines({ output: { styles } }: Context, config: Checked, isStrict: 
     findings,
   ]
   const lines = sections.flatMap((section) => (section.length === 0 ? [] : [...section, '']))
-  return [...lines, `${result}: ${config.file ?? 'no configuration file'}`]
+  return [...lines, `${result}: ${config.file ?? 'no configuration file'}${caveat}`]
 }
 
 function entranceLines({ entrances }: Verdict): string[] {

@@ -19,7 +19,7 @@ import { decodeCheckedJson, encodeCheckedJson } from '@orbitkv/engine'
 import type { Configuration } from '../../config/load.ts'
 import { clusterPath } from '../../directory/cluster.ts'
 import type { WorkerContext } from '../component.ts'
-import { peek, replaceOffLoop, withoutComment } from '../users-file.ts'
+import { peek, replaceOffLoop } from '../users-file.ts'
 
 const document = 'users-saved-1'
 const formatVersion = 1
@@ -144,5 +144,5 @@ function namesIn(users: string): Set<string> {
 }
 
 export function digestOf(text: string): string {
-  return createHash('sha256').update(withoutComment(text), 'latin1').digest('hex')
+  return createHash('sha256').update(text, 'latin1').digest('hex')
 }

@@ -1,12 +1,13 @@
 /** Finds who can get in on each port, and the access that its operator is unlikely to know of. */
 
+import { existsSync } from 'node:fs'
 import type { AccessRegistry } from '@orbitkv/access'
 import { isLoopback } from '@orbitkv/http'
 import type { Configuration } from '../../config/load.ts'
 import { readUsersSeen } from '../cluster/saved-users.ts'
 import { type Port, portsOf } from '../listener.ts'
-import { isSavedOpen, listsDefault } from '../users-file.ts'
-import type { Finding, Refusal } from './verdict.ts'
+import { listsDefault, listsOpenDefault, openMarkerOf, peekAt } from '../users-file.ts'
+import type { Examine, Finding, Refusal } from './verdict.ts'
 
 const flushCommands = ['flushall', 'flushdb']
 /** The listeners that protected mode keeps on loopback. */
@@ -44,8 +45,9 @@ export function openHostRefusals(config: Configuration): Refusal[] {
   return Array.from(new Set(exposed.map(({ hostKey }) => hostKey)), (key) => ({ key, error, cause }))
 }
 
-/** `text` is that of the ACL file, if the default user needs no password. Only a line that a person wrote chooses that. */
-export function openDefaultFindings(path: string | undefined, text: string | undefined): Finding[] {
+/** Judges the ACL file of a default user who needs no password. Only a line that a person wrote chooses that. */
+export async function openDefaultFindings(path: string, examine: Examine): Promise<Finding[]> {
+  const text = await examine({ name: 'consent', file: path }, () => peekAt(path))
   if (text === undefined) return []
   const finding = { kind: 'open-default', key: 'redis.acl_file' } as const
   if (!listsDefault(text)) {
@@ -54,8 +56,9 @@ export function openDefaultFindings(path: string | undefined, text: string | und
       { ...finding, text: `the ACL file ${path} does not list the default user, so clients need no login; ${remedy}` },
     ]
   }
-  if (!isSavedOpen(text)) return []
-  const remedy = "turn that user off, or delete the file's first comment if that is intended"
+  const marker = openMarkerOf(path)
+  if (!listsOpenDefault(text) || !(await examine({ name: 'marker', file: marker }, () => existsSync(marker)))) return []
+  const remedy = `turn that user off, or delete ${marker} if that is intended`
   const saved = `ACL SAVE wrote the default user to ${path} without a password, so clients need no login; ${remedy}`
   return [{ ...finding, text: saved, isStrict: true }]
 }

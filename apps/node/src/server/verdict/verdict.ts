@@ -18,7 +18,6 @@ import { accessOf } from '../access.ts'
 import { readUsersSeen } from '../cluster/saved-users.ts'
 import { portsOf } from '../listener.ts'
 import type { Warning } from '../monitoring/warnings.ts'
-import { peekAt } from '../users-file.ts'
 import { clearTextFindings, type Entrance, entranceOf, openDefaultFindings, openHostRefusals } from './access.ts'
 import { type Changes, changesOf, type InForce, revocationFindings } from './changes.ts'
 import { compareWithStored, contentsRefusals } from './directory.ts'
@@ -60,7 +59,7 @@ export interface Verdict {
 
 /** One step of the verdict that reads the disk or the network. */
 export interface Part {
-  readonly name: ConfigPath | 'directory' | 'machine' | 'users' | 'consent'
+  readonly name: ConfigPath | 'directory' | 'machine' | 'users' | 'consent' | 'marker'
   /** The file on which its result depends, besides the configuration. */
   readonly file?: string
 }
@@ -99,8 +98,7 @@ export async function verdictOf(config: Configuration, situation: Situation): Pr
 
   const present = running ?? { config, registry: users }
   const { file, isOpenToAll } = present.registry ?? {}
-  const text =
-    file && isOpenToAll ? await examine({ name: 'consent', file: file.path }, () => peekAt(file.path)) : undefined
+  const ofDefault = file && isOpenToAll ? await openDefaultFindings(file.path, examine) : []
   // A node that restarts takes the users from its coordinator, if that has any.
   const isOpen = situation.asker === 'check' && readUsersSeen(config)?.stored ? undefined : isOpenToAll
   const entrances = (running ? portsOf(running.config, false) : ports).map((port) =>
@@ -112,7 +110,7 @@ export async function verdictOf(config: Configuration, situation: Situation): Pr
     startsEmpty: stored?.startsEmpty ?? false,
     entrances,
     ofAccess: [
-      ...openDefaultFindings(file?.path, text),
+      ...ofDefault,
       ...(inForce ? revocationFindings(config, inForce, users?.users, running?.registry.users) : []),
       ...clearTextFindings(present.config, entrances),
     ],

@@ -75,6 +75,8 @@ class VerdictWatch {
   #verdict: Verdict | undefined
   /** What keeps the server from starting again, although the verdict cannot be asked or does not look at it. */
   #obstacles: { configuration?: string | undefined; directory?: string | undefined } = {}
+  /** Why the last verdict could not be renewed. */
+  #failure: string | undefined
   #record: InForceRecord | undefined
   #waiting: Promise<void> | undefined
 
@@ -116,6 +118,7 @@ class VerdictWatch {
   get warnings(): Warning[] {
     const { refusals = [], ofAccess = [] } = this.#verdict ?? {}
     const failures = refusals.filter((one) => !isProblem(one)).map((one) => `the next start would fail: ${textOf(one)}`)
+    if (this.#failure !== undefined) failures.push(this.#failure)
     const edited = this.editedSettings.join(', ')
     const ofEdits: Warning = { kind: 'settings', text: `a restart would apply the edit of ${edited}`, isExpected: true }
     return [
@@ -183,8 +186,13 @@ class VerdictWatch {
       inForce: record?.inForce,
       heldPorts: record?.inForce.running?.ports,
     }
-    this.#verdict = await verdictOf(next, { ...situation, asker: 'server' })
-    if (this.#verdict.users !== undefined) record?.forgetBeyond(this.#verdict.users.users)
+    try {
+      this.#verdict = await verdictOf(next, { ...situation, asker: 'server' })
+      this.#failure = undefined
+      if (this.#verdict.users !== undefined) record?.forgetBeyond(this.#verdict.users.users)
+    } catch (error) {
+      this.#failure = `cannot tell whether the next start would succeed: ${messageOf(error)}`
+    }
   }
 
   /** Runs `test` whenever the file has changed, and gives its failure. */
