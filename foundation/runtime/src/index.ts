@@ -42,7 +42,7 @@ export {
   recentHugePageBytes,
 } from './memory-info.ts'
 export { MemoryShare, memoryBytesPerStore, shareOfBudget } from './memory-share.ts'
-export type { Address, Connection, Listener, ListenOptions, Network } from './network.ts'
+export { type Address, type Connection, isReset, type Listener, type ListenOptions, type Network } from './network.ts'
 export { openFilesLeft } from './open-files.ts'
 export { noteOpening, type Opening, onOpening } from './opening.ts'
 export { startOwnThread } from './own-thread.ts'

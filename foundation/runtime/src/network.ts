@@ -5,6 +5,16 @@
  * delays, resets and partitions. The receive buffer is reused, so received bytes are valid only during `onData`.
  */
 
+import { hasCode, type OrbitError } from '@orbitkv/base'
+
+/**
+ * Whether a connection that `onClose` reports was broken, and not closed in an orderly way. EPIPE means that the peer had
+ * closed it, and that a later reply has provoked the reset.
+ */
+export function isReset(error: Error | undefined): boolean {
+  return error !== undefined && !(hasCode(error, 'network.failed') && (error as OrbitError).details.reason === 'EPIPE')
+}
+
 export interface Address {
   readonly host: string
   readonly port: number

@@ -1,9 +1,11 @@
 /** Runs the contract suite on every implementation of the TCP network. */
 
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import net from 'node:net'
 import { test } from 'node:test'
 import { hasCode } from '@orbitkv/base'
+import { type Connection, isReset } from './network.ts'
 import { networkSuite, replyBytes } from './network-suite.ts'
 import { createRealNetwork, tunedPathWorks } from './real-network.ts'
 
@@ -37,6 +39,25 @@ for (const path of ['native', 'tuned', 'public'] as const) {
     assert.equal(count, replyBytes)
     await listener.close()
   })
+
+  for (const way of ['destroy', 'resetAndDestroy'] as const) {
+    const options = { skip: process.platform !== 'linux' }
+    test(`replies to a client that has gone tell a reset from a close: ${way}, ${path} path`, options, async (t) => {
+      const accepted = Promise.withResolvers<Connection>()
+      const listener = await createRealNetwork({ path }).listen({ host: '127.0.0.1', port: 0 }, accepted.resolve)
+      t.after(() => listener.close())
+      const client = net.connect(listener.address)
+      const [connection] = await Promise.all([accepted.promise, once(client, 'connect')])
+      const closed = new Promise<Error | undefined>((resolve) => (connection.onClose = resolve))
+      connection.onEnd = () => {}
+      connection.pause()
+      client[way]()
+      const timer = setInterval(() => connection.send(Buffer.from('reply'), 0, 5), 1)
+      const error = await closed
+      clearInterval(timer)
+      assert.equal(isReset(error), way === 'resetAndDestroy', String(error))
+    })
+  }
 }
 
 test('the tuned path works on this version of Node', async () => {

@@ -3,7 +3,7 @@
 import { Duplex } from 'node:stream'
 import type { ClientEntry } from '@orbitkv/access'
 import { KiB } from '@orbitkv/base'
-import type { Connection } from '@orbitkv/runtime'
+import { type Connection, isReset } from '@orbitkv/runtime'
 
 type Done = (error?: Error | null) => void
 
@@ -16,14 +16,12 @@ let scratch: Buffer | undefined
 export class ConnectionSocket extends Duplex {
   readonly remoteAddress: string
   readonly client: ClientEntry
-  /** Whether the connection failed before the peer had closed it. Afterwards, any reply may provoke a reset. */
   wasReset = false
   readonly #connection: Connection
   #heldBytes = 0
   #onDrain: Done | undefined
   #isPaused = false
   #isReplaced = false
-  #hasPeerEnded = false
 
   constructor(connection: Connection, client: ClientEntry) {
     super()
@@ -42,12 +40,9 @@ export class ConnectionSocket extends Duplex {
       done?.()
       this.#account()
     }
-    connection.onEnd = () => {
-      this.#hasPeerEnded = true
-      this.push(null)
-    }
+    connection.onEnd = () => this.push(null)
     connection.onClose = (error) => {
-      this.wasReset = error !== undefined && !this.#hasPeerEnded
+      this.wasReset = isReset(error)
       this.destroy()
     }
   }

@@ -8,7 +8,7 @@
 import type { ClientEntry, User } from '@orbitkv/access'
 import { assert } from '@orbitkv/base'
 import type { Acknowledgement, Consistency } from '@orbitkv/routing'
-import type { Address, Connection } from '@orbitkv/runtime'
+import { type Address, type Connection, isReset } from '@orbitkv/runtime'
 import type { SlotLocks } from '@orbitkv/shard'
 import { unknownRevision } from '@orbitkv/shard'
 import { systemUser, unauthenticatedUser } from '../access/built-in-users.ts'
@@ -204,7 +204,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
     return this.#phase === 'closed'
   }
 
-  /** Registers what to call if the connection ends with an error. After an orderly close, its commands still have to run. */
+  /** Registers what to call if the connection is reset. After an orderly close, its commands still have to run. */
   onReset(end: () => void): void {
     if (this.#wasReset) end()
     else this.#onReset = end
@@ -447,7 +447,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
 
   #closed(error: Error | undefined): void {
     this.#reach('closed')
-    this.#wasReset = error !== undefined
+    this.#wasReset = isReset(error)
     if (this.#wasReset) this.#onReset?.()
     this.followed?.end()
     this.order?.drop()

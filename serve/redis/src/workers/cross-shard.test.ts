@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { Random } from '@orbitkv/base'
 import { Router } from '@orbitkv/routing'
+import { type Connection, networkErrors } from '@orbitkv/runtime'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { TestClient } from '../server/server-suite.ts'
 import { startTestWorkers, type TestWorkersOptions } from './workers-suite.ts'
@@ -193,20 +194,27 @@ for (const [crowdSize, line] of [
     const { network, listeningServers, pass } = workers
     const connect = async (host: string) =>
       new TestClient(await network.host(host).connect(listeningServers[0].address), pass)
-    const connecting = Promise.all(['reset', 'closed', ...Array(crowdSize).fill('crowd')].map(connect))
+    const connecting = Promise.all(['reset', 'closed', 'exited', ...Array(crowdSize).fill('crowd')].map(connect))
     await pass(100)
-    const [reset, closed, ...crowd] = await connecting
+    const [reset, closed, exited, ...crowd] = await connecting
     const pairOf = (name: string): string[] => [workers.keyOf(0, name), workers.keyOf(1, name)]
     const release = workers.stores[1].owner.holdLaterReplies!()!
     for (const one of crowd) one.send(`MSET ${keys[0]} 1 ${keys[1]} 1\r\n`)
     await pass(30)
-    for (const [name, one] of Object.entries({ reset, closed })) one.send(`MSET ${pairOf(name).join(' old ')} old\r\n`)
+    for (const [name, one] of Object.entries({ reset, closed, exited }))
+      one.send(`MSET ${pairOf(name).join(' old ')} old\r\n`)
     await pass(30)
     network.cut('reset')
     closed.connection.end()
+    // Over TCP, a second reply to a program that has exited ends the connection with this error.
+    const served: Connection = Object(exited.connection).peer
+    const { onClose, remote } = served
+    served.onClose = () => onClose(networkErrors.failed({ ...remote, reason: 'EPIPE' }))
+    served.destroy()
     await pass(30)
     release()
     await pass(10_000)
     assert.equal(flat(await client.call('MGET', ...pairOf('reset'), ...pairOf('closed'))), '*4 $-1 $-1 old old')
+    assert.equal(flat(await client.call('MGET', ...pairOf('exited'))), '*2 old old')
   })
 }
