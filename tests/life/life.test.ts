@@ -29,6 +29,10 @@ test('a time in a history that old copies have abandoned restores', async () => 
   assert.ifError((await simulateLife(2_000_013, ['put back copies'])).failure)
 })
 
+test('a time between the new starts of a parent and of the shard that was split off it restores', async () => {
+  assert.ifError((await simulateLife(3_000_021, ['put back copies'])).failure)
+})
+
 test('a life replays exactly', async () => {
   const script = ['lose a shard', 'restore']
   assert.deepEqual(await simulateLife(1, script), await simulateLife(1, script))

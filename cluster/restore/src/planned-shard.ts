@@ -21,7 +21,7 @@ import type { Store } from '@orbitkv/store'
 import { dependenciesOf, readDecisions } from '@orbitkv/transactions'
 import type { ShardContents } from './cluster/records.ts'
 import { findInheritance } from './inheritance.ts'
-import { Lineage } from './lineage.ts'
+import { Lineage, type Start } from './lineage.ts'
 import type { PlannedStore } from './path.ts'
 import { findPathBefore, planStore, type RestoreSource } from './plan.ts'
 import { childrenOf, claimsOf, parentOf, slotMapOf } from './slots.ts'
@@ -63,7 +63,30 @@ export class PlannedShard {
   /** Chooses the backup for the restore point, or for exactly this revision. Resolves to false if the shard did not exist. */
   async plan(revision?: number): Promise<boolean> {
     if (revision !== undefined) return this.planRequired({ revision })
-    return this.planned !== undefined || this.#plan(this.#source.moment, this.base.shards)
+    if (this.planned !== undefined) return true
+    const start = await retryMisses(() => this.#awaitedStart())
+    // The batch after the start records the shard's slots, before it serves any write.
+    return (
+      (start !== undefined && (await this.#plan({ revision: start + 1 }, []))) ||
+      this.#plan(this.#source.moment, this.base.shards)
+    )
+  }
+
+  /**
+   * If a recovery has taken a parent back to before a split, the new shard starts again from the parent's copy, perhaps seconds
+   * later. For a time between the two, this returns the revision of that start, which has the keys that the parent has given up.
+   */
+  #awaitedStart(): number | undefined {
+    const { moment } = this.#source
+    const fork = moment !== undefined && 'time' in moment ? this.#lineage.forkOf(this.shard)?.from : undefined
+    if (fork === undefined) return undefined
+    const undoingOf = (shard: number): Start | undefined =>
+      this.#lineage
+        .of(shard, moment)
+        ?.starts.find(({ revision, parentRevision }) => parentRevision < fork.revision && fork.revision < revision)
+    const own = undoingOf(this.shard)
+    const parent = own && !holds(own, moment) ? undoingOf(fork.shard) : undefined
+    return parent !== undefined && holds(parent, moment) ? own!.revision : undefined
   }
 
   /** Like `plan`, but throws if the set has the shard, and no backup of it for this point. */
