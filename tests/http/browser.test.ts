@@ -64,9 +64,8 @@ async function servePage(t: TestContext, script: string): Promise<string> {
 }
 
 const codecs = 'bytes, float64, i32, json, jsonOf, msgpack, structured, tuple, u32, u64, u64Big, utf8'
-// A page waits for the first chunk, so its budgets are the sizes of release 0.9.0. The ceiling on all chunks keeps the client
-// smaller than React DOM, beside which most pages load it. A change that adds code past a budget removes as much.
-const bytesMax = 48_000
+// docs/decisions/packaging.md has the reasons for these budgets.
+const bytesMax = 47_500
 for (const [what, names, firstBytesMax] of [
   ['all codecs', `{ connect, ${codecs} }`, 30_700],
   ['actors', '{ connect, actorsOf }', 32_400],
