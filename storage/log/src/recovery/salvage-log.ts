@@ -1,6 +1,6 @@
 /** Salvages the log during a repair: the batches that recovery accepts, plus the valid records in the ranges that it skips. */
 
-import { assert } from '@orbitkv/base'
+import { assert, hasCode } from '@orbitkv/base'
 import { align8, crc32c, writeUint64 } from '@orbitkv/bytes'
 import type { Fault } from '@orbitkv/engine'
 import type { DiskFile } from '@orbitkv/runtime'
@@ -128,7 +128,14 @@ class LogSalvage {
       .list(directory)
       .filter((name) => segmentNumberOf(name) !== undefined && !this.#used.has(segmentNumberOf(name)!))
       .map((name) => `${directory}/${name}`)
-      .filter((file) => positionAt(disk, file, segmentHeaderBytes) !== undefined)
+      .filter((file) => {
+        try {
+          return positionAt(disk, file, segmentHeaderBytes) !== undefined
+        } catch (error) {
+          // A dangling link has no data, but a file that cannot be read may have some.
+          return !hasCode(error, 'disk.not_found')
+        }
+      })
   }
 
   async finish(): Promise<void> {
