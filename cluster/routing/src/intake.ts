@@ -121,7 +121,7 @@ export class Intake {
     this.#count(connection, 1)
     arrival.onClose?.(() => {
       isClosed = true
-      this.#line.refuse(waiter)
+      this.#line.drop(waiter)
     })
     this.#startWaiting()
     this.#scheduleTick()

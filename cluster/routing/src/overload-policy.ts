@@ -16,8 +16,8 @@ export const tickMs = 5
 export const sweepMs = 250
 /** The most work in one line. */
 export const lengthMax = 65_536
-/** Refusals come in thousands, and their callers must not block the event loop. */
-export const refusalsPerTurn = 256
+const refusalsPerTurnMin = 256
+const refusalShare = 1 / 8
 /** The weight of the newest sample in a mean. */
 const meanWeight = 1 / 64
 /** The share of its timeout that work needs in a line with an excess. */
@@ -66,6 +66,11 @@ export function pauseMs(
   assert(backlogMs >= 0, 'a backlog is not negative')
   const isLong = timeoutMs > attemptTimeoutMsDefault
   return Math.ceil(Math.min(isLong ? backlogMs : backlogMs / clearFactor, callTimeoutMsDefault))
+}
+
+/** Refusals come in thousands, and must not block the event loop. But a fixed portion would fall ever further behind in long turns. */
+export function refusalsInTurn(unsentCount: number): number {
+  return Math.max(refusalsPerTurnMin, Math.floor(refusalShare * unsentCount))
 }
 
 /** An event loop that keeps to a tick has time for more work. */

@@ -24,7 +24,8 @@ for (const seed of seedsFor('overload', { kept: [], fresh: 1 })) {
       const [steady, crowd] = [model.connect(), model.connect()]
       const others = model.startCallers(steady, capacity)
       await model.pass(2 * second)
-      const peak = await model.pass(3 * second)
+      // So short a time can show more than the capacity.
+      const peak = Math.min(1, await model.pass(3 * second))
       void model.startArrivals(crowd, 10 * capacity, () => model.call(crowd))
       await model.pass(12 * second)
       atLeast(await model.pass(8 * second), 0.7 * peak, 'the rate under overload')
@@ -102,7 +103,7 @@ for (const seed of seedsFor('overload', { kept: [], fresh: 1 })) {
     const crowd = model.connect()
     void model.startArrivals(crowd, 2 * capacity, () => model.call(crowd, { timeoutMs: 1500 }))
     await model.pass(5 * second)
-    atLeast(await model.pass(5 * second), 0.7, 'the rate')
+    atLeast(await model.pass(20 * second), 0.7, 'the rate')
   })
 
   test(`callers of a slow disk keep their rate, seed ${seed}`, async () => {

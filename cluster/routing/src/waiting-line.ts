@@ -7,7 +7,7 @@
 import { assert, type OrbitError } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import { routingErrors } from './errors.ts'
-import { isLate, lengthMax, meanWith, pauseMs, refusalsPerTurn } from './overload-policy.ts'
+import { isLate, lengthMax, meanWith, pauseMs, refusalsInTurn } from './overload-policy.ts'
 
 export interface Waiter {
   /** On the monotonic clock. */
@@ -28,6 +28,7 @@ export class WaitingLine<Work extends Waiter> {
   /** No group is empty, and the one that was served last comes last. */
   readonly #groups = new Map<unknown, Map<Work, Turn>>()
   readonly #refused: Turn[] = []
+  #dropped: OrbitError | undefined
   #lastJoinMs = 0
   #meanRunMs = 0
   #endCount = 0
@@ -101,6 +102,12 @@ export class WaitingLine<Work extends Waiter> {
     if (turn !== undefined && this.#refused.push(turn) === 1) void this.#sendRefusals()
   }
 
+  /** Fails work whose caller has gone. It needs no reply, so it does not wait for a portion of refusals. */
+  drop(work: Work): void {
+    this.#dropped ??= routingErrors.overloaded({ max: this.#places })
+    this.#take(work)?.reject(this.#dropped)
+  }
+
   /** Fails the work for which `errorOf` returns an error. */
   dismiss(errorOf: (work: Work) => Error | undefined): void {
     for (const [work] of this.#all()) {
@@ -114,7 +121,7 @@ export class WaitingLine<Work extends Waiter> {
       await this.#clock.turn()
       const line = { backlogMs: this.#backlogMs }
       let error: OrbitError | undefined
-      for (const turn of this.#refused.splice(0, refusalsPerTurn)) {
+      for (const turn of this.#refused.splice(0, refusalsInTurn(this.#refused.length))) {
         const waitMs = pauseMs(turn, line)
         // An error costs more than the rest of a refusal, so equal ones are shared.
         if (error?.details.waitMs !== waitMs) error = routingErrors.overloaded({ max: this.#places, waitMs })
