@@ -252,5 +252,6 @@ export async function fuzz(binding: Http2Binding, firstSeed: number, count: numb
 if (process.argv[1] === import.meta.filename) {
   const [addon = '', seed, count] = process.argv.slice(2)
   const binding: Http2Binding = createRequire(import.meta.url)(addon).loadHttp2()
-  process.stdout.write(JSON.stringify(await fuzz(binding, Number(seed), Number(count))))
+  // A group of tests cannot load a module that awaits.
+  void fuzz(binding, Number(seed), Number(count)).then((reached) => process.stdout.write(JSON.stringify(reached)))
 }

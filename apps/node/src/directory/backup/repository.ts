@@ -28,7 +28,7 @@ export class Repository extends BackupTarget {
   ): Promise<Repository> {
     const target = config.get('backup.target')
     if (target === '') throw cliErrors.no_backup_target({ flag })
-    const s3 = s3Options(config)
+    const s3 = target.includes('://') ? s3Options(config) : {}
     const key = readKey(config, env)
     const parts = { disk, clock, randomUint32: realRandomUint32, isPatient, onWithheld, ...(key && { key }) }
     return new Repository(
