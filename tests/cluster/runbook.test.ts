@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { hour } from '@orbitkv/base'
@@ -75,6 +75,26 @@ test('the runbook', { skip: missingEtcd }, async (t) => {
     assert.deepEqual([...first, ...second, ...third], sorted.slice(0, 3))
     const { entries } = await snapshot.page({ limit: 1, cursor: firstPage.cursor })
     assert.equal(Buffer.from(entries[0].key).toString(), sorted[1])
+    await cluster.untilHealthy()
+  })
+
+  await t.test('nodes that are put back to old copies serve them, and warn until confirm', async () => {
+    const restart = async (change: (data: string) => void): Promise<void> => {
+      await Promise.all(cluster.nodes.map((node) => node.kill('SIGTERM')))
+      for (const { id } of cluster.nodes) change(join(cluster.directory, id))
+      await Promise.all(cluster.nodes.map((node) => node.start()))
+      await assertKeys(n1)
+    }
+    await restart((data) => cpSync(data, `${data}.copy`, { recursive: true }))
+    await eventually(() => ask(n1, 'SET', 'later', 'x'))
+    await restart((data) => {
+      rmSync(data, { recursive: true })
+      renameSync(`${data}.copy`, data)
+    })
+    assert.equal(await eventually(() => ask(n1, 'MGET', 'later')).then(String), '')
+    await statusShows(/orbit cluster confirm/)
+    assert.deepEqual(JSON.parse(await run(0, 'confirm', '--json')).shards, [{ id: 0 }])
+    await eventually(async () => !(await cluster.command('status')).stdout.includes('orbit cluster confirm'))
     await cluster.untilHealthy()
   })
 
