@@ -93,6 +93,22 @@ export async function postgresqlShop(count: number, callers: number, after: Afte
 }
 
 /** Takes PostgreSQL from Debian 12, and elsewhere from the PATH. It refuses to run as root, whose cache no other user can read. */
+/** Installs PostgreSQL if it is missing. */
+export function postgresqlVersion(): string {
+  unpackPrograms(unpacked)
+  return execFileSync('postgres', ['--version'], {
+    env: environmentOf(join(unpacked.folder, 'root')),
+    encoding: 'utf8',
+  })
+}
+
+function environmentOf(root: string): NodeJS.ProcessEnv {
+  return {
+    PATH: `${join(root, 'usr/lib/postgresql/15/bin')}:${process.env.PATH}`,
+    LD_LIBRARY_PATH: join(root, `usr/lib/${machine()}-linux-gnu`),
+  }
+}
+
 async function startServer(after: After): Promise<{ port: number; pid: number }> {
   unpackPrograms(unpacked)
   const folder = temporaryFolder('orbit-postgresql-')
@@ -102,10 +118,7 @@ async function startServer(after: After): Promise<{ port: number; pid: number }>
   const root = join(folder.path, 'root')
   if (existsSync(unpacked.folder))
     cpSync(join(unpacked.folder, 'root'), root, { recursive: true, verbatimSymlinks: true })
-  const env = {
-    PATH: `${join(root, 'usr/lib/postgresql/15/bin')}:${process.env.PATH}`,
-    LD_LIBRARY_PATH: join(root, `usr/lib/${machine()}-linux-gnu`),
-  }
+  const env = environmentOf(root)
   const options = { cwd: folder.path, env, stdio: 'ignore', ...(isRoot && { uid: nobody, gid: nobody }) } as const
   execFileSync('initdb', ['-D', 'data', '-U', 'shop', '-A', 'trust', '--locale', 'C'], options)
   const port = await freePort()

@@ -42,17 +42,18 @@ export const writes: Part = async (scope, { quick, rounds = quick ? 1 : 5, floor
     )
   }
   const rows: { name: string; values: number[] }[] = []
-  const runAt = async (name: string, share: number) => {
+  const runAt = async (name: string, share: number, durationMs: number) => {
     const perSecond = share * comparison.ours.median
     const before = { busyMs: busyMs(), atMs: performance.now() }
-    const { latenciesMs } = await runLoad({ ...writing, ports, durationMs: 4000, perSecond })
+    const { latenciesMs } = await runLoad({ ...writing, ports, durationMs, perSecond })
     const busyCores = (busyMs() - before.busyMs) / (performance.now() - before.atMs)
     rows.push({ name, values: [perSecond, busyCores, quantile(latenciesMs, 0.99)] })
     return latenciesMs
   }
-  const latenciesMs = await runAt('half', 1 / 2)
-  await runAt('a quarter', 1 / 4)
-  await runAt('half again', 1 / 2)
+  await runAt('after the peak', 1 / 2, 4000)
+  // The nodes finish the upkeep that the peak has left.
+  await runAt('a quarter', 1 / 4, quick ? 4000 : 8000)
+  const latenciesMs = await runAt('half', 1 / 2, quick ? 4000 : 10_000)
   return {
     comparisons,
     grids: [{ part: 'writes', title: 'Below the peak', columns: ['writes/s', 'busy cores', 'p99 ms'], rows }],

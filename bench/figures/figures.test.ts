@@ -22,7 +22,8 @@ test('no table or chart was edited by hand', () => {
 
 test('every table is in a page, and has all of its values', () => {
   const placed = pages.flatMap((page) => Array.from(read(page).matchAll(generatedBlock), ([, name]) => name))
-  assert.deepEqual(placed.sort(), ['origin', 'fleet', ...Object.keys(tables)].sort())
+  // The README repeats one table of docs/performance.md.
+  assert.deepEqual(placed.sort(), ['application', 'origin', 'fleet', ...Object.keys(tables)].sort())
   assert.deepEqual(missing, [])
 })
 

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { root } from '../../tools/toolchain.mjs'
 import { drawChart } from '../harness/chart.ts'
 import { drawTimeline } from '../steady/timeline.ts'
+import { applicationBars } from './application.ts'
 import { Cells } from './cells.ts'
 import { fleetBlock, fleetChart, fleetChartPath } from './fleet.ts'
 import { overloadBars } from './overload.ts'
@@ -26,6 +27,10 @@ interface Chart {
 }
 
 const charts: Readonly<Record<string, Chart>> = {
+  'docs/charts/application.svg': {
+    title: "An application's calls, against PostgreSQL and SQLite",
+    bars: applicationBars,
+  },
   'docs/charts/headlines.svg': { title: 'OrbitKV against its peers', bars: headlines },
   'docs/charts/cold.svg': {
     title: 'Data larger than memory, uniform keys: each backend against the faster peer',
@@ -54,7 +59,8 @@ export function render(results: Results): Rendered {
     if (name === 'fleet') return fleetBlock(results, markdownOf)
     if (!Object.hasOwn(tables, name)) throw new Error(`there is no table ${name}`)
     return (
-      (name === 'headlines' || name === 'latency-targets' ? warningsOf(results) : '') + markdownOf(tables[name](cells))
+      (name === 'application' || name === 'headlines' || name === 'latency-targets' ? warningsOf(results) : '') +
+      markdownOf(tables[name](cells))
     )
   }
   const files = new Map<string, string>()

@@ -6,6 +6,7 @@ import { condaProgram } from '../../tools/conda.mjs'
 import { execute } from '../../tools/debian.mjs'
 import { root } from '../../tools/toolchain.mjs'
 import { installPeers as installActorPeers } from '../actors/servers.ts'
+import { postgresqlVersion } from '../application/postgresql.ts'
 import { prepareRoster } from '../engines/contestants/registry.ts'
 import { peersPrefix, unpackPeers } from '../harness/debian.ts'
 import { outputOf } from '../harness/machine.ts'
@@ -24,6 +25,8 @@ const versionTexts = {
   etcd: () => outputOf('etcd', ['--version']),
   workerd: () => packageVersion('workerd', 'bench/actors/peers'),
   MariaDB: mariaDbVersion,
+  PostgreSQL: postgresqlVersion,
+  'node:sqlite': () => process.versions.sqlite ?? '',
 }
 
 export type PeerName = keyof typeof versionTexts

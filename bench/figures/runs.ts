@@ -15,6 +15,18 @@ export interface Run {
 }
 
 const table = {
+  application: {
+    args: 'application --part served,one-caller,embedded --keys 20000 --rounds 3',
+    trialArgs: '--keys 2000',
+    peers: ['PostgreSQL', 'node:sqlite'],
+    seconds: 330,
+  },
+  shards: {
+    args: 'application --part many-callers,two-workers,three-nodes --keys 20000 --rounds 3',
+    trialArgs: '--keys 2000',
+    peers: ['PostgreSQL'],
+    seconds: 360,
+  },
   embedded: {
     args: 'engines --part core --peers lmdb,lmdb-c,rocksdb-cpp,sqlite --keys 500000 --rounds 3',
     trialArgs: '--keys 20000',

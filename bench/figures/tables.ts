@@ -2,6 +2,7 @@
 
 import { median } from '../harness/statistics.ts'
 import { timelineTitle } from '../steady/trial.ts'
+import { applicationTables } from './application.ts'
 import { type Cells, format, notRecorded, type Unit } from './cells.ts'
 import { overloadTable } from './overload.ts'
 import type { RunName } from './runs.ts'
@@ -77,6 +78,10 @@ export const coldBars: readonly Bar[] = Object.entries(ycsbParts).flatMap(([part
   ['mmap', 'lsm_tree'].map((backend) => bar(name, backend, 'cold', `${part} | ${backend}, uniform | *`)),
 )
 
+function halfRateOf(cluster: Cells): string {
+  return cluster.value('writes | Below the peak | half | writes/s', '/s')
+}
+
 const latencyHeading = ['Latency', 'p50', 'p99', 'p99.9']
 
 function latencyRows(cells: Cells, label: string, peer: string, comparison: string, unit: Unit): string[][] {
@@ -94,12 +99,13 @@ function intervalsText(steady: Cells, kind: string): string {
 }
 
 export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
+  ...applicationTables,
   ...targetTables,
   concurrency: concurrencyTable,
   overload: overloadTable,
 
   headlines: (cells) => ({
-    caption: `A cluster of three nodes on one machine has a write p99 of ${cells.cluster.value('writes | p99 at half load', 'ms')} at half its peak rate.`,
+    caption: `A cluster of three nodes on one machine has a write p99 of ${cells.cluster.value('writes | p99 at half load', 'ms')} at ${halfRateOf(cells.cluster)}, which is half its peak rate.`,
     rows: [
       ['Workload', 'Peer', 'Ratio'],
       ...headlines.map(({ workload, peer, run, comparison }) => [workload, peer, cells[run].ratio(comparison)]),
@@ -322,8 +328,13 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
   'cluster-latency': ({ cluster }) => ({
     rows: [
       latencyHeading,
-      ['Write at half the peak rate', ...cluster.percentiles('writes | % at half load', 'ms')],
-      ['The same a little later', '', cluster.value('writes | Below the peak | half again | p99 ms', 'ms'), ''],
+      [`Write at ${halfRateOf(cluster)}, half the peak rate`, ...cluster.percentiles('writes | % at half load', 'ms')],
+      [
+        'The same directly after the peak',
+        '',
+        cluster.value('writes | Below the peak | after the peak | p99 ms', 'ms'),
+        '',
+      ],
     ],
   }),
 
