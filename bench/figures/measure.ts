@@ -2,6 +2,7 @@
 
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { chmodSync } from 'node:fs'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -64,6 +65,8 @@ export async function flawOfConditions(): Promise<string | undefined> {
 
 async function runBench(args: string, timeoutSeconds: number, signal: AbortSignal): Promise<Report> {
   const folder = temporaryFolder('orbit-figures-')
+  // PostgreSQL refuses to run as root, so its user must be able to reach its own folder in here.
+  chmodSync(folder.path, 0o711)
   const child = spawn(
     process.execPath,
     [...process.execArgv, join(root, 'bench/main.ts'), ...args.split(' '), '--json'],
