@@ -24,7 +24,7 @@ const settings = {
 }
 const eventsPerLife = 8
 /** In these lives, an old copy is backed up, and then a newer copy of the same history. */
-const keptSeeds: Partial<Record<Backend, number[]>> = { mmap: [2722457378], btree: [4286676971] }
+const keptSeeds: Partial<Record<Backend, number[]>> = { mmap: [2722457378, 2537031133, 682615067], btree: [4286676971] }
 
 interface Taken {
   readonly storeId: string

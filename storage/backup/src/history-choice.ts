@@ -96,12 +96,13 @@ export function lastSequenceFor(listing: StoreListing, moment: Moment): number {
   if (moment === undefined) return sequenceMax
   if ('revision' in moment) return moment.sequenceMax ?? sequenceMax
   if (moment.sequencesMax?.[listing.storeId] !== undefined) return moment.sequencesMax[listing.storeId]
+  let parent = Number.POSITIVE_INFINITY
   for (const { time, sharedUntil, last, next, liveUntil } of historyChanges(listing, moment.time)) {
-    if (next.sequence > sequenceMax) continue
+    if (next.sequence > Math.min(sequenceMax, parent)) continue
     // The store was live throughout, so no time means the backups of the copy that came between.
-    if (next.parent !== undefined && holds(next.oldest, moment)) break
     if (next.parent !== undefined) {
-      sequenceMax = next.parent
+      parent = next.parent
+      if (!holds(next.oldest, moment)) sequenceMax = parent
       continue
     }
     // A list names a backup by the time at which it finished.
