@@ -52,6 +52,8 @@ export interface Arrival extends Pick<Waiter, 'keepsOrder'> {
 interface Run {
   readonly job: Job
   readonly weight: number
+  /** Present from its start to its end. */
+  noteEnd?: ((wasStuck: boolean) => void) | undefined
 }
 
 export class Intake {
@@ -60,8 +62,8 @@ export class Intake {
   readonly #line: WaitingLine<Waiter & Run>
   readonly #hasRoom: IntakeOptions['hasRoom']
   readonly #router: IntakeOptions['router']
-  /** The work that has a place, each with the function that notes its end. */
-  readonly #runs = new Map<Run, () => void>()
+  /** The work that has a place. */
+  readonly #runs = new Set<Run>()
   /** By connection. It includes the requests that have left the line, and start in the next turn. */
   readonly #unstarted = new Map<unknown, number>()
   /** The sum of the weights of `#runs`. */
@@ -98,7 +100,7 @@ export class Intake {
   /** Returns a promise only if the request waits. Fails with `routing.overloaded`. */
   enter(arrival: Arrival): IntakeEntry | Promise<IntakeEntry> {
     const { job = new Job(), weight = 1 } = arrival
-    const run = { job, weight }
+    const run: Run = { job, weight, noteEnd: undefined }
     const isFirst = !this.hasLine && !this.holdsBack(arrival.connection)
     if (!isFirst || (this.#taken >= this.#limit && !this.#hasRoom?.())) return this.#wait(arrival, run)
     this.#start(run)
@@ -108,7 +110,7 @@ export class Intake {
   /** Fails the waiting work for which `errorOf` returns an error, and frees the places of such work that runs. */
   dismiss(errorOf: (job: Job) => Error | undefined): void {
     this.#line.dismiss(({ job }) => errorOf(job))
-    for (const run of this.#runs.keys()) if (errorOf(run.job) !== undefined) this.#release(run)
+    for (const run of this.#runs) if (errorOf(run.job) !== undefined) this.#release(run)
   }
 
   async #wait(arrival: Arrival, { job, weight }: Run): Promise<IntakeEntry> {
@@ -147,15 +149,16 @@ export class Intake {
   }
 
   #start(run: Run): void {
-    this.#runs.set(run, this.#line.noteStart())
+    this.#runs.add(run)
+    run.noteEnd = this.#line.noteStart()
     this.#taken += run.weight
     run.job.progressMs = this.#clock.monotonic()
     run.job.onStuck = () => this.#release(run)
   }
 
-  /** Stuck work says nothing about the time that other work takes, so its end is not noted. */
   #leave(run: Run): void {
-    this.#runs.get(run)?.()
+    run.noteEnd?.(!this.#runs.has(run))
+    run.noteEnd = undefined
     this.#release(run)
   }
 
@@ -195,7 +198,7 @@ export class Intake {
 
   #probeSlowWork(router: Router, nowMs: number): void {
     for (const shard of this.#probes.keys()) this.#releaseStuck(router, shard, false)
-    for (const run of this.#runs.keys()) {
+    for (const run of this.#runs) {
       if (!isSlow(run.job.idleMs(nowMs))) continue
       const { blockers } = run.job
       // Work that awaits no shard cannot be waiting for a shard's processor.
@@ -214,7 +217,7 @@ export class Intake {
   #releaseStuck(router: Router, shard: number, isAnswered: boolean): void {
     const nowMs = this.#clock.monotonic()
     const probe = { isAnswered, ageMs: nowMs - this.#probes.get(shard)!, silentMs: nowMs - router.heardMs(shard) }
-    for (const run of this.#runs.keys()) {
+    for (const run of this.#runs) {
       if (isStuck(run.job.idleMs(nowMs), probe) && run.job.blockers.includes(shard)) this.#release(run)
     }
   }

@@ -114,6 +114,14 @@ for (const seed of seedsFor('overload', { kept: [], fresh: 1 })) {
   })
 }
 
+test('runs that only seemed stuck do not make the line seem longer than it is', async () => {
+  // With this seed, runs take a second and end in waves, between which the shard is silent.
+  const model = new Model(1330881831, { isPatient: true })
+  const callers = model.startCallers(model.connect(), 10.5 * capacity)
+  await model.pass(25 * second)
+  assert.equal(callers.failures, 0)
+})
+
 for (const seed of seedsFor('overload faults', { kept: [], fresh: 3 })) {
   test(`amid bursts, resets and faults, work starts in order and only for callers who wait, seed ${seed}`, async () => {
     const model = new Model(seed)

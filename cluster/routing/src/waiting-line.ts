@@ -81,13 +81,18 @@ export class WaitingLine<Work extends Waiter> {
     return undefined
   }
 
-  /** Notes that some work takes a place. Returns the function to call at its end. */
-  noteStart(): () => void {
+  /**
+   * Notes that some work takes a place. Returns the function to call at its end. Work that was stuck says nothing about the
+   * time of a run, but its end counts: it may only have seemed stuck, and taken the processor from the others.
+   */
+  noteStart(): (wasStuck?: boolean) => void {
     const startedMs = this.#clock.monotonic()
     const endCount = this.#endCount
-    return () => {
+    return (wasStuck = false) => {
+      this.#endCount++
+      if (wasStuck) return
       this.#meanRunMs = meanWith(this.#meanRunMs, this.#clock.monotonic() - startedMs)
-      this.#meanEndsPerRun = meanWith(this.#meanEndsPerRun, ++this.#endCount - endCount)
+      this.#meanEndsPerRun = meanWith(this.#meanEndsPerRun, this.#endCount - endCount)
     }
   }
 
