@@ -164,17 +164,19 @@ test('many callers of a slow disk keep their rate', async () => {
   assert.ok(count >= 0.9 * 1500 * 15, `${count}`)
 })
 
-test('requests that are stuck keep no others out, although other work keeps the worker busy', async () => {
-  const clock = new SimulatedClock()
-  const intake = new Intake(withLateTimers(clock, 10), { router: routerOf(clock) })
-  for (let index = 0; index < placesDefault; index++) void intake.enter({ timeoutMs: () => 10_000 })
-  let hasStarted = false
-  void Promise.resolve(intake.enter({ timeoutMs: () => 10_000 })).then(() => (hasStarted = true))
-  await clock.advanceSettling(200)
-  assert.equal(hasStarted, false)
-  for (let step = 0; step < 10; step++) await clock.advanceSettling(50)
-  assert.equal(hasStarted, true)
-})
+for (const hasRouter of [true, false]) {
+  test(`requests that are stuck keep no others out of a busy worker ${hasRouter ? 'with' : 'without'} a router`, async () => {
+    const clock = new SimulatedClock()
+    const intake = new Intake(withLateTimers(clock, 10), hasRouter ? { router: routerOf(clock) } : {})
+    for (let index = 0; index < placesDefault; index++) void intake.enter({ timeoutMs: () => 10_000 })
+    let hasStarted = false
+    void Promise.resolve(intake.enter({ timeoutMs: () => 10_000 })).then(() => (hasStarted = true))
+    await clock.advanceSettling(200)
+    assert.equal(hasStarted, false)
+    for (let step = 0; step < 10; step++) await clock.advanceSettling(50)
+    assert.equal(hasStarted, true)
+  })
+}
 
 test('callers who can all be served in time are not refused, although each waits for most of its time', async () => {
   const { clock, request, until } = startWorker()

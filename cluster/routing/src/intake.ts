@@ -25,7 +25,10 @@ export interface IntakeOptions {
   readonly places?: number
   /** There are more while this is true. By default, a worker has room while its event loop is on time. */
   readonly hasRoom?: () => boolean
-  /** Probes the shards that slow work awaits. Leave it out if the work goes on to another line, where a wait is no fault. */
+  /**
+   * Probes the shards that slow work awaits. Without it, all slow work counts as stuck, unless `hasRoom` is given: that is for
+   * work that goes on to another line, where a wait is no fault.
+   */
   readonly router?: Router
 }
 
@@ -189,6 +192,8 @@ export class Intake {
       this.#sweepAtMs = nowMs + sweepMs
       this.#line.refuseLate()
       if (this.#router !== undefined) this.#probeSlowWork(this.#router, nowMs)
+      else if (this.#hasRoom === undefined)
+        for (const run of this.#runs) if (isSlow(run.job.idleMs(nowMs))) this.#release(run)
     }
     this.#startWaiting()
     this.#timer = undefined
