@@ -102,20 +102,13 @@ export class KvSession {
 
   /** Like `batch`, but it returns no promise if one shard of this thread answers all the gets without waiting. */
   getAtOnce(gets: readonly Get[]): Eventually<Outcome[]> {
-    const { snapshot, timeoutMs, job } = this.#options
+    const { snapshot, timeoutMs } = this.#options
     const map = this.#router.slots
     const slots = gets.map(({ key }) => slotOfKey(key))
     const shard = map.shardOfSlot(slots[0] ?? 0)
     const isOfOneShard = slots.length > 0 && slots.every((slot) => map.shardOfSlot(slot) === shard)
     if (snapshot !== undefined || !isOfOneShard || this.#router.down.has(shard)) return this.batch(gets)
-    const { consistency, minRevision } = this.#readOptionsOf({ shard, slots }, gets)
-    const options = { consistency, minRevision, idempotent: true, slots, timeoutMs, origin: this.#origin, job }
-    const request: KvRequest = { kind: 'batch', requests: gets }
-    const reply = orRejected(() => this.#router.callAtOnce<Outcome[]>(shard, serviceName, request, options))
-    const outcomes = andThen(reply, ({ value, revision }) => {
-      this.#note(shard, revision)
-      return value
-    })
+    const outcomes = this.#readAtOnce<Outcome[]>({ shard, slots, timeoutMs }, { kind: 'batch', requests: gets }, gets)
     if (!(outcomes instanceof Promise)) return outcomes
     return this.#perShard(gets, slots, (target, own) => this.#batchOn(target, own), outcomes)
   }
@@ -165,6 +158,16 @@ export class KvSession {
   async scan(scan: Scan): Promise<Page> {
     const read = (to: TimedTarget) => this.#read<Page>(to, { kind: 'scan', scan, at: this.#snapshotOf(to) })
     return mergePages(await this.#onShards(slotOfRead(scan), read), scan)
+  }
+
+  /** Like `scan`, but it returns no promise if one shard of this thread has the whole page and answers without waiting. */
+  scanAtOnce(scan: Scan): Eventually<Page> {
+    const { snapshot, timeoutMs } = this.#options
+    const [target, other] = targetsOf(this.#router.slots, slotOfRead(scan))
+    if (snapshot !== undefined || other !== undefined || this.#router.down.has(target.shard)) return this.scan(scan)
+    const page = this.#readAtOnce<Page>({ ...target, timeoutMs }, { kind: 'scan', scan, at: undefined })
+    if (!(page instanceof Promise)) return page
+    return page.catch((error) => (hasCode(error, 'routing.wrong_shard') ? this.scan(scan) : Promise.reject(error)))
   }
 
   /** Runs short scans with one call for each shard. Each has its own outcome. */
@@ -338,6 +341,18 @@ export class KvSession {
 
   #read<Value>(target: TimedTarget, request: KvRequest): Promise<Value> {
     return this.#call(target, request, this.#readOptionsOf(target))
+  }
+
+  #readAtOnce<Value>(target: TimedTarget, request: KvRequest, gets?: readonly Get[]): Eventually<Value> {
+    const { shard, slots, timeoutMs } = target
+    const { consistency, minRevision } = this.#readOptionsOf(target, gets)
+    const { job } = this.#options
+    const options = { consistency, minRevision, idempotent: true, slots, timeoutMs, origin: this.#origin, job }
+    const reply = orRejected(() => this.#router.callAtOnce<Value>(shard, serviceName, request, options))
+    return andThen(reply, ({ value, revision }) => {
+      this.#note(shard, revision)
+      return value
+    })
   }
 
   #readOptionsOf({ shard, slots }: Target, gets: readonly Get[] = []): CallOptions {

@@ -10,6 +10,14 @@ export function andThen<Value, Next>(
   return value instanceof Promise ? value.then(next) : next(value)
 }
 
+/** Runs a step, and calls `end` once it has succeeded or failed. */
+export function andFinally<Value>(step: () => Eventually<Value>, end: () => void): Eventually<Value> {
+  const result = orRejected(step)
+  if (result instanceof Promise) return result.finally(end)
+  end()
+  return result
+}
+
 /** Runs a step, and turns what it throws into a rejection. */
 export function orRejected<Value>(step: () => Eventually<Value>): Eventually<Value> {
   try {

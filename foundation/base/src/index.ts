@@ -1,6 +1,6 @@
 /** Assertions, coded errors, config tables, units and seeded randomness. Any package may depend on this one. */
 
-export { andThen, type Eventually, orRejected } from './and-then.ts'
+export { andFinally, andThen, type Eventually, orRejected } from './and-then.ts'
 export { AssertionError, assert, unreachable } from './assert.ts'
 export { backoffMs } from './backoff.ts'
 export { attemptTimeoutMsDefault, callTimeoutMsDefault, serverShareOfTimeout } from './client-timeouts.ts'

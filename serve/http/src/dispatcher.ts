@@ -6,7 +6,7 @@
 
 import type { IncomingHttpHeaders } from 'node:http'
 import { type RequestRecord, slowHttpWords } from '@orbitkv/access'
-import { andThen, assert, type Eventually, OrbitError, orRejected, second } from '@orbitkv/base'
+import { andFinally, andThen, assert, type Eventually, OrbitError, orRejected, second } from '@orbitkv/base'
 import { type Arrival, type Intake, type IntakeEntry, Job } from '@orbitkv/routing'
 import { type Clock, TimeSlice } from '@orbitkv/runtime'
 import type { RequestHead } from '@orbitkv/wire'
@@ -199,13 +199,9 @@ export class Dispatcher {
       onClose: (end) => incoming.onClose(end),
     })
     const runIn = (own: Intake): Eventually<Outgoing> =>
-      andThen(own.enter(arrivalAt(own)), async (entry) => {
-        request.entry = { ...request.entry, ...entry }
-        try {
-          return await run()
-        } finally {
-          entry.leave()
-        }
+      andThen(own.enter(arrivalAt(own)), (entry) => {
+        request.entry = request.entry === undefined ? entry : { ...request.entry, ...entry }
+        return andFinally(run, entry.leave)
       })
     if (!follows) return runIn(intake!)
     return andThen(ordered.enter(arrivalAt(ordered)), (entry) => {
@@ -308,7 +304,7 @@ function withRoom(route: Route, request: RouteRequest, serve: () => Eventually<H
   const reserved = reserve()
   // It may wait long for clients that do not read, and the memory limits how many run then.
   if (reserved instanceof Promise) request.entry?.leave()
-  return andThen(reserved, async (first) => {
+  return andThen(reserved, (first) => {
     let release: Release | undefined = first
     request.job.waitWithoutMemory = async (wait) => {
       release?.()
@@ -316,11 +312,7 @@ function withRoom(route: Route, request: RouteRequest, serve: () => Eventually<H
       await wait
       release = await reserve()
     }
-    try {
-      return await serve()
-    } finally {
-      release?.()
-    }
+    return andFinally(serve, () => release?.())
   })
 }
 

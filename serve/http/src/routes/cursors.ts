@@ -6,6 +6,7 @@
  * - `k.KEY~REVISIONS` continues such a scan.
  */
 
+import { andThen, type Eventually } from '@orbitkv/base'
 import { formatPosition, KvSession, kvErrors, type Page, parsePosition, rangeAfter, type Scan } from '@orbitkv/kv'
 import { clusterVersions, type Router } from '@orbitkv/routing'
 import { type CallRequest, sessionOptionsOf, withSession } from './common.ts'
@@ -14,18 +15,20 @@ export interface CursorPage extends Page {
   cursorAfter(key: Uint8Array): string
 }
 
-export async function readPage(
+export function readPage(
   router: Router,
   request: CallRequest,
   whole: Scan,
   cursor: string | undefined,
-): Promise<CursorPage> {
+): Eventually<CursorPage> {
   if (cursor === undefined || cursor === 'fixed') {
-    const page = await withSession(router, request, (session) => session.scan(whole))
+    const first = withSession(router, request, (session) => session.scanAtOnce(whole))
     const mayFix = request.query.snapshot === undefined && router.clusterVersion >= clusterVersions.seventh
-    // Most scans have one page, and need no hold. The others read their first page again.
-    if (cursor === 'fixed' && page.hasMore && mayFix) return readFixedPage(router, request, whole, undefined)
-    return { ...page, cursorAfter: cursorOfKey }
+    return andThen(first, ({ entries, hasMore }) => {
+      // Most scans have one page, and need no hold. The others read their first page again.
+      if (cursor === 'fixed' && hasMore && mayFix) return readFixedPage(router, request, whole, undefined)
+      return { entries, hasMore, cursorAfter: cursorOfKey }
+    })
   }
   const [place, revisions, ...rest] = cursor.split('~')
   const key = Buffer.from(place.slice(2), 'base64url')

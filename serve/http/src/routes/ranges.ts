@@ -1,5 +1,6 @@
 /** Paged reads of key ranges and key histories, and snapshots. The server keeps no state between pages. */
 
+import { andThen } from '@orbitkv/base'
 import { compileGlob, type Glob } from '@orbitkv/bytes'
 import { type Entry, type KeyRange, kvErrors, type Page, type Scan, toKeyRange } from '@orbitkv/kv'
 import { clusterVersions, Intake, type Router } from '@orbitkv/routing'
@@ -115,7 +116,7 @@ function packedScanRoute(router: Router): Route {
     reply: 'bytes',
     intake: new Intake(router.clock, { router }),
     hasLargeReply: ({ body }) => entriesOf(body),
-    async handle(request) {
+    handle(request) {
       const { caller, body: operations } = request
       const isShared = operations.length > 1
       if (isShared && (entriesOf(operations) > sharedScanEntriesMax || operations.some(({ scan }) => scan?.cursor))) {
@@ -131,13 +132,14 @@ function packedScanRoute(router: Router): Route {
       const scans = batch.admitted
       if (scans.length === 0) return batch.reply([])
       if (!isShared) {
-        const page = await readPage(router, request, scans[0], operations[0].scan?.cursor)
-        return batch.reply([packedPageOf(page, page.cursorAfter)])
+        const page = readPage(router, request, scans[0], operations[0].scan?.cursor)
+        return andThen(page, (read) => batch.reply([packedPageOf(read, read.cursorAfter)]))
       }
       const shared = request.query.ifCached ? scans.map((scan) => ({ ...scan, ifCached: true })) : scans
-      const outcomes = await withSession(router, request, (session) => session.scanEach(shared))
-      return batch.reply(
-        outcomes.map((one) => ('error' in one ? failureOf(one) : packedPageOf(one.value, cursorOfKey))),
+      return andThen(
+        withSession(router, request, (session) => session.scanEach(shared)),
+        (outcomes) =>
+          batch.reply(outcomes.map((one) => ('error' in one ? failureOf(one) : packedPageOf(one.value, cursorOfKey)))),
       )
     },
   })
