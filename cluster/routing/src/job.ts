@@ -3,6 +3,12 @@
  * has given it a place or memory learns here when it can use neither.
  */
 
+/** Knows whether the caller of a job has gone. */
+export interface JobSource {
+  /** Calls `end` at once if the caller has already gone. */
+  onAbandon?(end: () => void): void
+}
+
 export class Job {
   /** The shards whose replies it awaits, once for each call. */
   readonly awaited: number[] = []
@@ -10,13 +16,26 @@ export class Job {
   progressMs = 0
   /** It waits for its start or for a snapshot. Other work would wait for the same, so it is not stuck. */
   isPaused = false
-  /** Its caller has gone. It waits in no line, and the router makes no further attempt for it. */
+  /** Its caller has gone. It waits in no line, and does not start after a wait. */
   isAbandoned = false
+  /** It has waited where later work can overtake it, as for a leader. */
+  hasWaited = false
   /** Frees its place. The router calls it when a shard has no reachable leader. */
   onStuck: (() => void) | undefined
   /** Present while it has reserved memory. Frees that until `wait` resolves, and then reserves it again. */
   waitWithoutMemory: ((wait: Promise<unknown>) => Promise<void>) | undefined
   #onAbandon: (() => void)[] | undefined
+  #source: JobSource | undefined
+
+  /** The job listens to `source` only once it waits or has a listener itself, so other work does not pay for that. */
+  constructor(source?: JobSource) {
+    this.#source = source
+  }
+
+  /** Whether the router may make an attempt for it. Work that has not waited cannot have been overtaken. */
+  get mayStart(): boolean {
+    return !(this.isAbandoned && this.hasWaited)
+  }
 
   /** The shards that can tell why it makes no progress. */
   get blockers(): readonly number[] {
@@ -38,8 +57,14 @@ export class Job {
     this.progressMs = nowMs
   }
 
+  noteWait(): void {
+    this.hasWaited = true
+    this.#listen()
+  }
+
   /** Calls `end` at once if the caller has already gone. */
   onAbandon(end: () => void): void {
+    this.#listen()
     if (this.isAbandoned) end()
     else if (this.#onAbandon === undefined) this.#onAbandon = [end]
     else this.#onAbandon.push(end)
@@ -48,5 +73,10 @@ export class Job {
   abandon(): void {
     this.isAbandoned = true
     for (const end of this.#onAbandon?.splice(0) ?? []) end()
+  }
+
+  #listen(): void {
+    this.#source?.onAbandon?.(() => this.abandon())
+    this.#source = undefined
   }
 }

@@ -35,7 +35,7 @@ export interface CallOptions {
   readonly isTimed?: boolean | undefined
   /** The request that the call's times are added to. Default: `CallOrigin.current`. */
   readonly origin?: CallOrigin | undefined
-  /** The work that awaits the call. Once it is abandoned, the call ends as at its timeout instead of making another attempt. */
+  /** The work that awaits the call. Once it may not start, the call ends as at its timeout instead of making an attempt. */
   readonly job?: Job | undefined
 }
 
@@ -185,10 +185,11 @@ export class Router {
 
   async #send(call: Call, idempotent: boolean, options: CallOptions, progress: Progress): Promise<Reply | undefined> {
     const { repeatedRequest: repeated, mayRepeat, job } = options
-    for (let attempt = 0; !progress.isExpired && !(attempt > 0 && job?.isAbandoned); attempt++) {
+    for (let attempt = 0; !progress.isExpired; attempt++) {
       // A read that a replica refused goes straight to the leader; without a leader, replicas are tried again.
       const replica = call.consistency !== 'strong' && attempt % 2 === 0 ? 'any' : 'leader'
       const started = attempt === 0 ? progress.started : undefined
+      if (started === undefined && job?.mayStart === false) break
       const endpoint = started === undefined ? this.locator.locate(call.shard, replica) : { call: () => started }
       if (endpoint !== undefined) {
         progress.attemptsInDoubt++
@@ -201,6 +202,8 @@ export class Router {
           if (this.#down.size > 0 && replica === 'leader') this.#down.delete(call.shard)
           return reply
         } catch (error) {
+          // The caller may try again too, as after a split.
+          job?.noteWait()
           if (wasNotRun(error)) progress.attemptsInDoubt--
           else if (progress.attemptsInDoubt > 1 && isRefusal(error)) throw refusedInDoubt(error)
           else if (!idempotent || !hasCode(error, 'routing.outcome_unknown') || mayRepeat?.() === false) throw error
@@ -208,6 +211,7 @@ export class Router {
       }
       if (replica !== 'leader') continue
       this.#down.add(call.shard)
+      job?.noteWait()
       job?.onStuck?.()
       await this.#clock.sleep(backoffMs(attempt, backoffMsMin, backoffMsMax))
     }

@@ -7,6 +7,7 @@ import {
   type Call,
   type CallOptions,
   Channel,
+  Job,
   Router,
   routingErrors,
   SlotMap,
@@ -34,6 +35,23 @@ test('a slot map with a gap, an overlap or a short end is refused', () => {
     ]
     assert.throws(() => new SlotMap({ version: 2, ranges }), { code: 'routing.bad_slot_map' })
   }
+})
+
+test('an abandoned job gets its first attempt, but does not follow its slot through a split', async () => {
+  const clock = new SimulatedClock()
+  let attempts = 0
+  async function call(): Promise<never> {
+    attempts++
+    throw routingErrors.wrong_shard({ shard: 0, slot: 0 })
+  }
+  const router = new Router({ slots: SlotMap.even(1), locate: () => ({ call }) }, clock)
+  const job = new Job()
+  job.abandon()
+  const refused = assert.rejects(router.callSlot(0, 'echo', 'ok', { job }), { code: 'routing.unavailable' })
+  await clock.turn()
+  await clock.advanceAwaiting(20_000)
+  await refused
+  assert.equal(attempts, 1)
 })
 
 /** Routes one call to a shard that fails with these errors first. */

@@ -401,11 +401,8 @@ class RouteRequest implements ApiRequest {
   }
 
   get job(): Job {
-    if (this.#job !== undefined) return this.#job
-    const job = new Job()
-    this.#job = job
-    this.#incoming.onAbandon?.(() => job.abandon())
-    return job
+    this.#job ??= new Job(this.#incoming)
+    return this.#job
   }
 
   get caller(): Caller {

@@ -110,3 +110,20 @@ for (const [protocol, way] of [
     assert.equal((await send(`GET /v1/kv/${tags[1]}own`)).status, status)
   })
 }
+
+test('a put that waits for a lock keeps its turn after a reset, ahead of a newer put', async (t) => {
+  const { send, port, api, host, tags } = await start(t)
+  const { locks } = host.shard(0)!
+  const unlock = locks.take('all')
+  const queued = t.mock.method(locks, 'acquire').mock
+  const path = `/v1/kv/${tags[0]}`
+  const client = await sendOver('HTTP', port, 'PUT', path, 'old')
+  await until(() => queued.callCount() === 1)
+  client.reset()
+  await until(() => api.connections === 0)
+  const newer = send(`PUT ${path}`, 'new')
+  await until(() => queued.callCount() === 2)
+  unlock()
+  await Promise.all([newer, queued.calls[0].result])
+  assert.equal((await send(`GET ${path}`)).text, 'new')
+})
