@@ -5,8 +5,8 @@
  * Invariants:
  * 1. The transactions with a place have at most `runningPartsMax` parts, apart from the one that started last.
  * 2. Unless it is stuck, a transaction keeps its place until its decision has been applied, so decided ones go before new ones.
- * 3. A transaction that is withdrawn never leaves the line, and does not commit if it has waited for a lock. Any other runs to
- *    its end, because a program may send a write and close its connection at once.
+ * 3. A transaction that is withdrawn never leaves the line, and does not commit if a later write may have overtaken it. Any
+ *    other runs to its end, because a program may send a write and exit at once.
  */
 
 import type { Eventually } from '@orbitkv/base'
@@ -62,6 +62,11 @@ export class Place extends Job {
   constructor(shard: Shard) {
     super()
     this.shard = shard
+  }
+
+  /** A lock's queue keeps its order. A wait there lets later writes overtake only on the keys that are locked after it. */
+  noteLockRequest(): void {
+    if (this.hasWaitedForLock) this.noteWait()
   }
 
   /** Without a message under way, it awaits a lock or a commit of its own shard. */

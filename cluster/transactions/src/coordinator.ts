@@ -76,8 +76,8 @@ export class Coordinator {
     this.#known.add(id)
     try {
       const votes = (await transaction.collectVotes()) as Vote<VoteValue>[]
-      // Its caller has gone, and may have written its other keys again while it waited.
-      if (place.isWithdrawn && place.hasWaitedForLock) throw routingErrors.unavailable({ shard: this.#shard.id })
+      // Its caller has gone, and may have written its keys again while it waited.
+      if (place.isWithdrawn && place.hasWaited) throw routingErrors.unavailable({ shard: this.#shard.id })
       const { prepared, checked } = transaction
       const participants = [...prepared.keys()]
       const decide = (): 'paused' | undefined => {

@@ -146,17 +146,19 @@ test('a transaction whose caller has gone leaves the line, and one that has star
   assert.deepEqual([outcomes[0], outcomes[999], applied()], ['committed', 'routing.overloaded', 999])
 })
 
-for (const locked of [0, 3]) {
-  test(`a transaction whose caller has gone while it waited for a lock on shard ${locked} does not commit`, async (t) => {
+for (const locked of [0, 2, 3]) {
+  const outcome = locked === 3 ? 'commits, since it has no other lock to take' : 'does not commit'
+  test(`a transaction whose caller has gone while it waited for a lock on shard ${locked} ${outcome}`, async (t) => {
     const { clock, host, write, until, applied } = await startWorker(t)
     const unlock = host.shard(locked)!.locks.take([slots.lastSlotOf(locked)])
     const job = new Job()
-    const writes = [write([0, 3], 10_000, job), write([0, 3], 10_000, new Job())]
+    const writes = [write([0, 2, 3], 10_000, job), write([0, 2, 3], 10_000, new Job())]
     await until(clock.sleep(100))
     job.abandon()
     await until(clock.sleep(100))
     unlock()
-    assert.deepEqual([...(await until(Promise.all(writes))), applied()], ['routing.unavailable', 'committed', 1])
+    const expected = locked === 3 ? ['committed', 'committed', 2] : ['routing.unavailable', 'committed', 1]
+    assert.deepEqual([...(await until(Promise.all(writes))), applied()], expected)
   })
 }
 

@@ -186,9 +186,10 @@ export class Transaction {
   }
 
   readonly #prepare: Take = async (shard, part, mayWait) => {
+    const isReserved = this.#reserved.has(shard)
+    if (!isReserved) this.#place.noteLockRequest()
     if (shard === this.#shard.id) return this.#lockOwn(part, mayWait)
     const message: Prepare = { ...this.#fieldsOf(part, mayWait), kind: 'prepare' }
-    const isReserved = this.#reserved.has(shard)
     const step = await this.#lock<Step<Vote>>(shard, isReserved ? { ...message, isReserved } : message, part)
     if (step?.value.hasWaited) this.#place.hasWaitedForLock = true
     if (step?.value.canCommit) this.prepared.set(shard, step.revision)
@@ -249,6 +250,7 @@ export class Transaction {
   async #reserve(shard: number, part: Part, mayWait: boolean): Promise<Vote | undefined> {
     const isReserved = this.#reserved.has(shard)
     const message: Reserve = { ...this.#fieldsOf(part, mayWait), kind: 'reserve', isReserved, mayWait }
+    if (part.slots.length > 0) this.#place.noteLockRequest()
     const vote = await this.#lock<Vote>(shard, message, part)
     if (vote?.hasWaited) this.#place.hasWaitedForLock = true
     if (vote !== undefined) this.#reserved.add(shard)
