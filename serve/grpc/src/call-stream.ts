@@ -24,6 +24,8 @@ export interface CallStream {
   readonly isOpen: boolean
   readonly hasResponded: boolean
   readonly unsentBytes: number
+  /** The error code with which it was reset, if any. It means nothing once the socket has been destroyed. */
+  readonly resetCode?: number | undefined
   /** A header of the request, including `:method` and `:path`. */
   header(name: string): string | undefined
   /** Must be called at once, and only once. */

@@ -151,7 +151,7 @@ export class NativeConnection implements Http2Connection, StreamOwner {
         this.#streamOf(id)?.onEnd()
         break
       case http2Event.closed:
-        this.#streamOf(id)?.onClosed()
+        this.#streamOf(id)?.onClosed(start)
         break
       case http2Event.invalidFrame:
         if (++this.#invalidFrames > http2Limits.invalidFramesMax) this.#break(http2Codes.excessiveLoad)

@@ -39,6 +39,7 @@ export class NativeStream implements CallStream {
   readonly heldBytes: number
   hasResponded = false
   unsentBytes = 0
+  resetCode: number | undefined
   /** Whether the connection is due to call `submit`. */
   isAwake = false
   readonly #owner: StreamOwner
@@ -184,8 +185,9 @@ export class NativeStream implements CallStream {
     if (!this.#isRequestComplete) this.reset(http2Codes.none)
   }
 
-  onClosed(): void {
+  onClosed(resetCode?: number): void {
     const listener = this.#listener
+    this.resetCode = resetCode
     this.#state = 'closed'
     this.#listener = undefined
     if (this.unsentBytes > 0) this.#chunks = []

@@ -68,6 +68,10 @@ class NodeHttp2Stream implements CallStream {
     return this.#stream.writableLength
   }
 
+  get resetCode(): number | undefined {
+    return this.#stream.rstCode
+  }
+
   header(name: string): string | undefined {
     return firstOf(this.#headers[name])
   }

@@ -1,6 +1,7 @@
 /** Methods and their handlers. A handler does not know whether its call arrived as gRPC or as JSON. */
 
 import type { ClientEntry } from '@orbitkv/access'
+import type { Job } from '@orbitkv/routing'
 import type { Encoded, Init, Message } from './message.ts'
 import type { PagedResponse } from './paged.ts'
 import { GrpcError, status } from './status.ts'
@@ -33,6 +34,11 @@ export interface Call {
   readonly client?: ClientEntry
   /** Aborted when the call ends, for whatever reason. */
   readonly signal: AbortSignal
+  /**
+   * For the writes of the call. It is abandoned once the call has failed, the client has cancelled it, or its connection is
+   * reset. An orderly close does not count, since a program may send a write and exit.
+   */
+  readonly job?: Job
   /** Until the client's deadline, at which the call ends. Undefined if it set none. */
   readonly remainingMs?: number | undefined
   /** Request metadata, by lower-case name. */

@@ -1,6 +1,9 @@
 /** What gRPC and JSON calls share on the server: deadlines, cancellation, backpressure and stall detection. */
 
+import type { Socket } from 'node:net'
 import type { ClientEntry } from '@orbitkv/access'
+import { hasCode } from '@orbitkv/base'
+import { Job } from '@orbitkv/routing'
 import { type Clock, type Timer, TimeSlice } from '@orbitkv/runtime'
 import { type CallStream, http2Codes, type StreamListener } from './call-stream.ts'
 import { GrowingBuffer } from './growing-buffer.ts'
@@ -12,6 +15,7 @@ import { GrpcError, status } from './status.ts'
 
 /** A connection: who is at its other end, and its entry in the table of clients. */
 export interface Origin {
+  readonly socket: Socket
   readonly peer: Peer
   readonly client: ClientEntry
   /** The server's calls, of all connections, whose streams are open. */
@@ -42,6 +46,8 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
   pagedBytesSent = 0
   readonly #calls: SlotTable<ServerCall>
   readonly #slot: number
+  readonly #socket: Socket
+  #job: Job | undefined
   /** Created on demand: most calls never need it. */
   #controller: AbortController | undefined
   #draining: Promise<void> | undefined
@@ -60,11 +66,12 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
   #deadlineMs: number | undefined
   #deadlineTimer: Timer | undefined
 
-  constructor({ peer, client, calls }: Origin, stream: CallStream, clock: Clock) {
+  constructor({ socket, peer, client, calls }: Origin, stream: CallStream, clock: Clock) {
     this.peer = peer
     this.client = client
     this.stream = stream
     this.clock = clock
+    this.#socket = socket
     this.#calls = calls
     this.#slot = calls.add(this)
     stream.listen(this)
@@ -81,6 +88,11 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
     this.#controller ??= new AbortController()
     if (this.phase === 'ended') this.markEnded()
     return this.#controller.signal
+  }
+
+  get job(): Job {
+    this.#job ??= new Job()
+    return this.#job
   }
 
   get remainingMs(): number | undefined {
@@ -141,8 +153,15 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
     this.#calls.delete(this.#slot)
     this.#isClosed = true
     this.#isAbandoned = this.phase !== 'ended'
+    if (this.#isAbandoned && this.#wasReset) this.job.abandon()
     this.holdOutput()
     this.markEnded()
+  }
+
+  /** EPIPE is no reset: it means that the client had already closed the connection. */
+  get #wasReset(): boolean {
+    const { destroyed, errored } = this.#socket
+    return destroyed ? hasCode(errored, 'ECONNRESET') : Boolean(this.stream.resetCode)
   }
 
   /** The request's bytes. They stop early if the server ends the call. Throws if the client abandons it. */
@@ -230,6 +249,7 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
 
   markEnded(code: number = status.cancelled): void {
     if (this.phase !== 'ended') this.observer?.ended(code)
+    if (code !== status.ok && this.phase !== 'ended' && !this.#isClosed) this.job.abandon()
     this.holdInput(0)
     this.phase = 'ended'
     this.#deadlineTimer?.cancel()

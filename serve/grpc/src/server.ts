@@ -192,7 +192,7 @@ export class GrpcServer {
   #detectProtocol(socket: Socket): void {
     const remote = { host: socket.remoteAddress ?? '', port: socket.remotePort ?? 0 }
     const client = this.#clients.open(this.#options.protocol ?? 'etcd', remote, () => socket.destroy())
-    this.#origins.set(socket, { peer: peerOf(socket), client, calls: this.#calls })
+    this.#origins.set(socket, { socket, peer: peerOf(socket), client, calls: this.#calls })
     socket.on('close', () => client.close())
     const timer = this.#options.clock.after(handshakeMs, () => socket.destroy())
     const peek = (): void => {

@@ -93,7 +93,10 @@ export class Access {
     const token = this.#registry?.rates.isOn ? tokenOf(call) : undefined
     if (!token || this.#usersByToken.has(token)) return run()
     const first = this.#identifying.get(token)
-    if (first !== undefined) return first.promise.then(run)
+    if (first !== undefined) {
+      call.job?.noteWait()
+      return first.promise.then(run)
+    }
     const response = run()
     this.#identifying.set(token, Promise.withResolvers())
     return response.finally(() => this.#endIdentifying(token))

@@ -4,7 +4,7 @@
 
 import { hasCode, hour } from '@orbitkv/base'
 import { type Call, GrpcError, type Peer, status, toGrpcError } from '@orbitkv/grpc'
-import { type CallOptions, clusterVersions, etcdShard, type Router } from '@orbitkv/routing'
+import { type CallOptions, clusterVersions, etcdShard, type Job, type Router } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import type { Caller } from '../auth/authenticator.ts'
 import {
@@ -92,21 +92,20 @@ export class Backend {
   }
 
   /**
-   * Calls the shard's leader, giving up after at most `remainingMs`. Every call method here rejects with a GrpcError.
+   * Calls the shard's leader, giving up after at most `remainingMs`, or once `job` is abandoned. Every call method here
+   * rejects with a GrpcError.
    */
   call<Name extends Operation>(
     operation: Name,
     request: Input<Name>,
     caller: ShardRequest['caller'],
     remainingMs: number = Number.POSITIVE_INFINITY,
+    job?: Job,
   ): Promise<Output<Name>> {
-    const options = callOptions[operation] ?? once
+    const { timeoutMs: timeoutMsMax, idempotent } = callOptions[operation] ?? once
     // The margin lets the client's own deadline end the call first.
-    const timeoutMs = Math.ceil(remainingMs) + deadlineMarginMs
-    return this.#send(
-      { operation, request, caller },
-      timeoutMs < options.timeoutMs! ? { ...options, timeoutMs } : options,
-    )
+    const timeoutMs = Math.min(Math.ceil(remainingMs) + deadlineMarginMs, timeoutMsMax!)
+    return this.#send({ operation, request, caller }, { timeoutMs, idempotent, job })
   }
 
   /** Calls the nearest replica, which answers from its committed state. */

@@ -13,6 +13,7 @@ import {
   status,
   unary,
 } from '@orbitkv/grpc'
+import type { Job } from '@orbitkv/routing'
 import type { Caller } from '../auth/authenticator.ts'
 import { type KeyRange, noBytes, prefixRange, singleKey } from '../key-range.ts'
 import { type WatchContext, WatchStream } from '../watch/watch-stream.ts'
@@ -43,15 +44,16 @@ export function concurrencyRoutes(context: WatchContext): Route[] {
     }),
     unary(rpc.unlock, ({ key }, call) => {
       checkKeyRange(singleKey(key))
-      return context.backend.call('deleteRange', { ...singleKey(key), prev_kv: false }, context.backend.callerOf(call))
+      const caller = context.backend.callerOf(call)
+      return context.backend.call('deleteRange', { ...singleKey(key), prev_kv: false }, caller, undefined, call.job)
     }),
     unary({ ...rpc.campaign, isBlocking: true }, (request, call) => session(call).acquire(request, call)),
     unary(rpc.proclaim, async ({ leader, value }, call) => {
-      const response = await session(call).ifHeld(leader, { request_put: { ...leader, value } })
+      const response = await session(call).ifHeld(leader, { request_put: { ...leader, value } }, call.job)
       if (!response.succeeded) throw new GrpcError(status.unknown, 'election: not leader')
       return response
     }),
-    unary(rpc.resign, ({ leader }, call) => session(call).release(leader)),
+    unary(rpc.resign, ({ leader }, call) => session(call).release(leader, call.job)),
     unary(rpc.leader, async ({ name }, call) => {
       const { header, kvs } = await session(call).leader(name)
       if (kvs.length === 0) throw new GrpcError(status.unknown, 'election: no leader')
@@ -81,7 +83,7 @@ class Session {
   async acquire(request: RequestOf<'campaign'>, call: Call): Promise<{ header: ResponseHeader; leader: LeaderKey }> {
     // A stopping server must remove a waiter's key while it can still write, or the key would later hold the lock.
     call.onServerClose = (refusal) => this.#stopping.abort(refusal)
-    const leader = await this.#enter(request)
+    const leader = await this.#enter(request, call.job)
     const predecessor = {
       ...contenders(request.name),
       sort_target: 'CREATE',
@@ -105,16 +107,14 @@ class Session {
     }
   }
 
-  release(leader: LeaderKey | undefined): Promise<Output<'txn'>> {
-    return this.ifHeld(leader, { request_delete_range: { key: leader?.key } })
+  release(leader: LeaderKey | undefined, job?: Job): Promise<Output<'txn'>> {
+    return this.ifHeld(leader, { request_delete_range: { key: leader?.key } }, job)
   }
 
-  ifHeld(leader: LeaderKey | undefined, operation: Init<RequestOp>): Promise<Output<'txn'>> {
+  ifHeld(leader: LeaderKey | undefined, operation: Init<RequestOp>, job?: Job): Promise<Output<'txn'>> {
     if (leader === undefined) throw new GrpcError(status.unknown, '"leader" field must be provided')
-    return this.#txn({
-      compare: [{ key: leader.key, target: 'CREATE', create_revision: leader.rev }],
-      success: [operation],
-    })
+    const isHeld = { key: leader.key, target: 'CREATE', create_revision: leader.rev } as const
+    return this.#txn({ compare: [isHeld], success: [operation] }, job)
   }
 
   leader(name: Uint8Array, revision = 0): Promise<Output<'range'>> {
@@ -143,22 +143,24 @@ class Session {
     }
   }
 
-  async #enter({ name, lease, value }: RequestOf<'campaign'>): Promise<LeaderKey> {
-    lease ||= (await this.#context.backend.call('leaseGrant', { ID: 0n, TTL: implicitLeaseSeconds }, this.#caller)).ID
+  async #enter({ name, lease, value }: RequestOf<'campaign'>, job: Job | undefined): Promise<LeaderKey> {
+    const grant = { ID: 0n, TTL: implicitLeaseSeconds }
+    lease ||= (await this.#context.backend.call('leaseGrant', grant, this.#caller, undefined, job)).ID
     const key = Buffer.concat([name, Buffer.from(`/${lease.toString(16)}`)])
-    const { header, responses } = await this.#txn({
+    const entry: Init<TxnRequest> = {
       compare: [{ key, target: 'VALUE', value }],
       success: [{ request_range: { key } }],
       failure: [{ request_range: { key } }, { request_put: { key, value, lease } }],
-    })
+    }
+    const { header, responses } = await this.#txn(entry, job)
     return { name, key, lease, rev: responses[0]?.response_range?.kvs[0]?.create_revision ?? header.revision }
   }
 
-  #txn(init: Init<TxnRequest>): Promise<Output<'txn'>> {
+  #txn(init: Init<TxnRequest>, job: Job | undefined): Promise<Output<'txn'>> {
     const { backend, limits } = this.#context
     const request = TxnRequest.create(init)
     if (checkTxn(request, limits) > limits.requestBytesMax) throw failures.requestTooLarge()
-    return backend.call('txn', request, this.#caller)
+    return backend.call('txn', request, this.#caller, undefined, job)
   }
 
   /**

@@ -63,7 +63,7 @@ export class Ranges {
       backend.isUpgraded && request.success.length + request.failure.length > 0 && isSerializable(request)
     const first = await (mayBeStale
       ? backend.callAny('serializableTxn', sent, caller)
-      : backend.call('txn', sent, caller, call.remainingMs))
+      : backend.call('txn', sent, caller, call.remainingMs, call.job))
     if (isComplete(first)) return first
     return new PagedResponse<TxnResponse>(await this.#replyTo(call).txn(first))
   }

@@ -56,7 +56,7 @@ export function etcdRoutes(context: WatchContext, clientUrls: (peer: Peer) => st
   ): Route {
     return unary(rpc[name] as Method<unknown, unknown>, (request, call) => {
       if (check) checkSize(check(request as Input<Name>))
-      return backend.call(name, request as Input<Name>, backend.callerOf(call), call.remainingMs)
+      return backend.call(name, request as Input<Name>, backend.callerOf(call), call.remainingMs, call.job)
     })
   }
 
