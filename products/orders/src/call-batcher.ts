@@ -1,11 +1,14 @@
 /** Collects the commands that are submitted individually during one event loop turn into one batch per shard. */
 
-import { fromPlainError } from '@orbitkv/routing'
+import { fromPlainError, Job, type PlainError } from '@orbitkv/routing'
 import { reportValueOf } from './commands/fields.ts'
 import { type Ack, type Command, limits, type Result } from './types.ts'
 
 interface Waiting {
   readonly command: Command
+  readonly job: Job | undefined
+  /** The error of an earlier batch, which may have run the command. */
+  doubt: PlainError | undefined
   readonly resolve: (ack: Ack) => void
   readonly reject: (error: unknown) => void
 }
@@ -16,21 +19,43 @@ export const isRepeatable = (command: Command): boolean =>
   command.type === 'trade' ||
   ((command.type === 'fill' || command.type === 'reduce') && reportValueOf(command, 'reportId') !== undefined)
 
+type Execute = (commands: Command[], job: Job | undefined) => Promise<Result[]>
+
+const mayStart = ({ job }: Waiting): boolean => job?.mayStart !== false
+
+/** The job of a batch. The router stops it once any of its commands may not start. */
+class BatchJob extends Job {
+  readonly #calls: readonly Waiting[]
+
+  constructor(calls: readonly Waiting[]) {
+    super()
+    this.#calls = calls
+  }
+
+  override get mayStart(): boolean {
+    return this.#calls.every(mayStart)
+  }
+
+  override noteWait(): void {
+    for (const { job } of this.#calls) job?.noteWait()
+  }
+}
+
 export class CallBatcher {
-  readonly #execute: (commands: Command[]) => Promise<Result[]>
+  readonly #execute: Execute
   readonly #endOfTurn: () => Promise<void>
   readonly #byShard = new Map<number, Waiting[]>()
 
-  constructor(execute: (commands: Command[]) => Promise<Result[]>, endOfTurn: () => Promise<void>) {
+  constructor(execute: Execute, endOfTurn: () => Promise<void>) {
     this.#execute = execute
     this.#endOfTurn = endOfTurn
   }
 
-  add(shard: number, command: Command): Promise<Ack> {
+  add(shard: number, command: Command, job?: Job): Promise<Ack> {
     if (this.#byShard.size === 0) void this.#endOfTurn().then(() => this.flush())
     const calls = this.#byShard.get(shard) ?? []
     this.#byShard.set(shard, calls)
-    const ack = new Promise<Ack>((resolve, reject) => calls.push({ command, resolve, reject }))
+    const ack = new Promise<Ack>((resolve, reject) => calls.push({ command, job, doubt: undefined, resolve, reject }))
     if (calls.length === limits.batchCommandsMax) this.flush()
     return ack
   }
@@ -45,17 +70,29 @@ export class CallBatcher {
 
   async #send(calls: readonly Waiting[]): Promise<void> {
     try {
-      const results = await this.#execute(calls.map(({ command }) => command))
+      const job = calls.some((call) => call.job !== undefined) ? new BatchJob(calls) : undefined
+      const results = await this.#execute(
+        calls.map(({ command }) => command),
+        job,
+      )
       // The router retries a batch after a failover only if all its commands are idempotent. Otherwise the idempotent
-      // ones are retried here.
+      // ones are retried here. So are the commands of a batch that was stopped because of another caller.
       const wasRepeatable = calls.every(({ command }) => isRepeatable(command))
+      const wasStopped = job?.mayStart === false
       const again: Waiting[] = []
       for (const [index, call] of calls.entries()) {
         const result = results[index]!
-        if (result.error === undefined) call.resolve(result)
-        else if (result.error.code === 'routing.outcome_unknown' && !wasRepeatable && isRepeatable(call.command))
+        if (result.error === undefined) {
+          call.resolve(result)
+          continue
+        }
+        const { code } = result.error
+        const wasNotRun = code === 'routing.unavailable'
+        const isInDoubt = code === 'routing.outcome_unknown' ? !wasRepeatable : code === 'routing.timeout' && wasStopped
+        if (mayStart(call) && (wasNotRun ? wasStopped : isInDoubt && isRepeatable(call.command))) {
+          if (isInDoubt) call.doubt = result.error
           again.push(call)
-        else call.reject(fromPlainError(result.error))
+        } else call.reject(fromPlainError((wasNotRun && call.doubt) || result.error))
       }
       if (again.length > 0) await this.#send(again)
     } catch (error) {

@@ -28,7 +28,7 @@ export { type EmbeddedOptions, type EmbeddedOrders, openOrders } from './embedde
 export * from './encoded/index.ts'
 export { ordersErrors } from './errors.ts'
 export { checkOrderOptions } from './options.ts'
-export { Orders, type ReadOptions, type StreamOptions } from './orders.ts'
+export { Orders, type ReadOptions, type StreamOptions, withJob } from './orders.ts'
 export type { ConnectedOrders, ConnectOrdersOptions, RemoteOrders } from './remote-types.ts'
 export { type OrdersOptions, type OrdersService, type OrdersStats, ordersService } from './service.ts'
 export * from './types.ts'

@@ -1,7 +1,7 @@
 /** The client API of the order store, both embedded and in a server. It routes each call to the instrument's shard. */
 
 import { hasCode, OrbitError, raceAbort } from '@orbitkv/base'
-import { type CallOptions, clusterVersions, type Router, toPlainError } from '@orbitkv/routing'
+import { type CallOptions, clusterVersions, type Job, type Router, toPlainError } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import { type Listing, listPage } from './book/listings.ts'
 import { CallBatcher, isRepeatable } from './call-batcher.ts'
@@ -72,6 +72,19 @@ interface Group {
   readonly slots: number[]
 }
 
+/** It is set only while synchronous code runs, so no other call inherits it. */
+let currentJob: Job | undefined
+
+/** Gives a server's job to the write that `write` starts. The methods take none, because they are also the embedded API. */
+export function withJob<Input, Result>(job: Job | undefined, write: (input: Input) => Result, input: Input): Result {
+  currentJob = job
+  try {
+    return write(input)
+  } finally {
+    currentJob = undefined
+  }
+}
+
 export class Orders {
   readonly #router: Router
   readonly #singles: CallBatcher
@@ -87,7 +100,7 @@ export class Orders {
     this.#router = router
     this.#checkOptions = checkOptions
     this.#singles = new CallBatcher(
-      (commands) => this.#execute(commands, regroupingsMax),
+      (commands, job) => this.#execute(commands, regroupingsMax, job),
       () => clock?.turn() ?? Promise.resolve(),
     )
   }
@@ -158,7 +171,7 @@ export class Orders {
     if (atomic) return this.executeAtomically(commands)
     assertBatch(commands)
     this.beginCall()
-    return this.#execute(commands.map(copyOf), regroupingsMax)
+    return this.#execute(commands.map(copyOf), regroupingsMax, currentJob)
   }
 
   /** Cancels the matching orders in batches, and resolves to their number. It is not atomic. */
@@ -166,10 +179,11 @@ export class Orders {
     assertFields(filter, 'cancelAll')
     const { instrument, user, side } = filter ?? {}
     const request = { kind: 'cancelAll', filter: { instrument, user, side } } as const
+    const options = { job: currentJob }
     return this.#longCall(async () => {
       let total = 0
       for (;;) {
-        const counts = await this.#route<number>(instrument, request, {})
+        const counts = await this.#route<number>(instrument, request, options)
         for (const count of counts) total += count
         if (counts.every((count) => count < limits.batchCommandsMax)) return total
       }
@@ -297,7 +311,7 @@ export class Orders {
   /** Adds an instrument, or overrides its configured rules. Passing undefined restores the configured rules. */
   async configure(instrument: string, rules: InstrumentRules | undefined): Promise<void> {
     this.#assertUpgraded('changing an instrument')
-    await this.#call(instrument, { kind: 'configure', instrument, rules: copyOf(rules) }, { idempotent: true })
+    await this.#call(instrument, { kind: 'configure', instrument, rules: copyOf(rules) }, managing())
   }
 
   /**
@@ -323,7 +337,7 @@ export class Orders {
    */
   async retire(instrument: string): Promise<void> {
     this.#assertUpgraded('retiring an instrument', clusterVersions.fourth)
-    await this.#call(instrument, { kind: 'retire', instrument }, { idempotent: true })
+    await this.#call(instrument, { kind: 'retire', instrument }, managing())
   }
 
   /**
@@ -401,6 +415,7 @@ export class Orders {
     this.#assertUpgraded('an atomic batch')
     this.beginCall()
     if (commands.length === 0) return []
+    const job = currentJob
     return this.#router.withSlotMap(async (_, timeoutMs) => {
       const groups = this.#groupByShard(commands, (index, error) => {
         throw withIndex(error, index)
@@ -409,7 +424,7 @@ export class Orders {
       if (other !== undefined) throw ordersErrors.cross_shard({ instrument, other })
       const [[shard, { slots }]] = [...groups] as [[number, Group]]
       const request: OrdersRequest = { kind: 'execute', commands, atomic: true, settle }
-      const options = { slots, timeoutMs, idempotent: commands.every(isRepeatable) }
+      const options = { slots, timeoutMs, idempotent: commands.every(isRepeatable), job }
       return (await this.#router.call<Ack[]>(shard, serviceName, request, options)).value
     })
   }
@@ -441,7 +456,7 @@ export class Orders {
 
   async #setHalted(instrument: string, isHalted: boolean): Promise<void> {
     this.#assertUpgraded('halting an instrument')
-    await this.#call(instrument, { kind: 'halt', instrument, isHalted }, { idempotent: true })
+    await this.#call(instrument, { kind: 'halt', instrument, isHalted }, managing())
   }
 
   #single(type: CommandType, terms: Pick<Command, 'instrument'>): Promise<Ack> {
@@ -450,20 +465,20 @@ export class Orders {
       assertTypeOf(terms)
       assertInstrumentName(terms?.instrument)
       const shard = this.#router.slots.shardOfSlot(slotOfInstrument(terms.instrument))
-      return this.#singles.add(shard, { ...terms, type } as Command)
+      return this.#singles.add(shard, { ...terms, type } as Command, currentJob)
     } catch (error) {
       return Promise.reject(error)
     }
   }
 
-  async #execute(commands: readonly Command[], regroupingsLeft: number): Promise<Result[]> {
+  async #execute(commands: readonly Command[], regroupingsLeft: number, job: Job | undefined): Promise<Result[]> {
     let results = new Array<Result>(commands.length)
     const groups = this.#groupByShard(commands, (index, error) => {
       results[index] = { error: toPlainError(error) }
     })
     const sends = Array.from(groups, async ([shard, { indexes, slots }]) => {
       const part = indexes.length === commands.length ? commands : indexes.map((index) => commands[index]!)
-      const found = await this.#send(shard, slots, part, regroupingsLeft)
+      const found = await this.#send(shard, slots, part, regroupingsLeft, job)
       if (part === commands) results = found
       else for (let i = 0; i < indexes.length; i++) results[indexes[i]!] = found[i]!
     })
@@ -476,14 +491,15 @@ export class Orders {
     slots: number[],
     commands: readonly Command[],
     regroupingsLeft: number,
+    job: Job | undefined,
   ): Promise<Result[]> {
     try {
-      const options = { slots, idempotent: commands.every(isRepeatable) }
+      const options = { slots, idempotent: commands.every(isRepeatable), job }
       return (await this.#router.call<Result[]>(shard, serviceName, { kind: 'execute', commands }, options)).value
     } catch (error) {
       if (!(error instanceof OrbitError)) throw error
       if (hasCode(error, 'routing.wrong_shard') && regroupingsLeft > 0)
-        return this.#execute(commands, regroupingsLeft - 1)
+        return this.#execute(commands, regroupingsLeft - 1, job)
       return new Array<Result>(commands.length).fill({ error: toPlainError(error) })
     }
   }
@@ -564,6 +580,10 @@ function assertBatch(commands: readonly Command[]): void {
 function reading(options?: ReadOptions): CallOptions {
   const { consistency = 'strong' } = options ?? {}
   return { consistency, idempotent: true }
+}
+
+function managing(): CallOptions {
+  return { idempotent: true, job: currentJob }
 }
 
 const compareText = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)

@@ -50,7 +50,8 @@ export class OrdersCall {
     this.#caller = new Caller(options.access, options.clock, sender).forStream()
     this.#traceparent = call.header('traceparent')
     this.#tracestate = call.header('tracestate')
-    this.session = new Session(options, this.#caller, { meansZeroExpiry: call.header(zeroExpiryHeader) !== undefined })
+    const meansZeroExpiry = call.header(zeroExpiryHeader) !== undefined
+    this.session = new Session(options, this.#caller, { meansZeroExpiry, job: call.job })
   }
 
   /** Runs a unary call or one batch of a stream, and records it. */

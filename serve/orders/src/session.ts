@@ -35,7 +35,9 @@ import {
   type SnapshotPage,
   type SnapshotQuery,
   type Top,
+  withJob,
 } from '@orbitkv/orders'
+import type { Job } from '@orbitkv/routing'
 
 export interface OrdersApi {
   readonly orders: Orders
@@ -53,6 +55,12 @@ export interface CommandInput {
   user?: string | undefined
 }
 
+interface SessionOptions {
+  readonly meansZeroExpiry?: boolean
+  /** The job of the request or stream, which the session passes to its writes. */
+  readonly job?: Job | undefined
+}
+
 const operatorCommands = ['fill', 'expire', 'trade'] as const
 
 export class Session {
@@ -61,8 +69,10 @@ export class Session {
   readonly #user: string
   readonly #isOperator: boolean
   readonly #meansZeroExpiry: boolean
+  readonly #job: Job | undefined
 
-  constructor({ orders, operators }: OrdersApi, caller: Caller, { meansZeroExpiry = false } = {}) {
+  constructor({ orders, operators }: OrdersApi, caller: Caller, { meansZeroExpiry = false, job }: SessionOptions = {}) {
+    this.#job = job
     this.#meansZeroExpiry = meansZeroExpiry
     this.#orders = orders
     this.#caller = caller
@@ -94,6 +104,7 @@ export class Session {
     if (commands.namesOtherUser) this.#requireOperator('act for other users')
     for (const instrument of commands.instruments) this.#authorize('write', instrument)
     commands.onError = this.#caller.noteBatch(commands.count)
+    commands.job = this.#job
     return encoded.execute(commands, pipeline)
   }
 
@@ -103,7 +114,8 @@ export class Session {
     this.#caller.noteDelete(
       instrument === undefined ? { key: 'orders:', isPrefix: true } : Buffer.from(`orders:${instrument}`),
     )
-    return this.#orders.cancelAll({ ...filter, user: this.#userFor(filter.user, instrument !== undefined) })
+    const user = this.#userFor(filter.user, instrument !== undefined)
+    return withJob(this.#job, (own) => this.#orders.cancelAll(own), { ...filter, user })
   }
 
   async get(ref: OrderRef, options: ReadOptions): Promise<Order> {
@@ -222,7 +234,7 @@ export class Session {
       this.#requireOperator(`${action} instruments`)
       this.#authorize('write', instrument)
       outcome = 'failed'
-      await change()
+      await withJob(this.#job, change, undefined)
       outcome = 'ok'
     } finally {
       this.#caller.audit(`${action} instrument`, outcome, instrument)
@@ -232,9 +244,10 @@ export class Session {
   #run<Value>(commands: readonly CommandInput[], run: (admitted: Command[]) => Promise<Value>): Promise<Value> {
     const unowned = commands.filter((command) => command.type !== 'place' && this.#needsOwner(command))
     const admitted = this.#admit(commands)
-    if (unowned.length === 0) return run(admitted)
+    if (unowned.length === 0) return withJob(this.#job, run, admitted)
+    this.#job?.noteWait()
     const findings = unowned.map(async (command) => Object.assign(command, { user: await this.#ownerOf(command) }))
-    return Promise.all(findings).then(() => run(admitted))
+    return Promise.all(findings).then(() => withJob(this.#job, run, admitted))
   }
 
   #admit(commands: readonly CommandInput[]): Command[] {

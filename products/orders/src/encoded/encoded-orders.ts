@@ -4,7 +4,7 @@
  */
 
 import { hasCode, OrbitError } from '@orbitkv/base'
-import { clusterVersions, type Router, toPlainError } from '@orbitkv/routing'
+import { clusterVersions, type Job, type Router, toPlainError } from '@orbitkv/routing'
 import { ordersErrors } from '../errors.ts'
 import { slotOfInstrument } from '../format/schema.ts'
 import { serviceName } from '../service.ts'
@@ -29,6 +29,8 @@ export class EncodedCommands {
   readonly isIdempotent: boolean = true
   /** Told when a call to a shard fails, with the number of commands in it. */
   onError: ((error: OrbitError, count: number) => void) | undefined
+  /** Once it is abandoned, the commands do not start after a wait. */
+  job: Job | undefined
   /** A bit for each command type in the request. Bit 0 stands for invalid types. */
   readonly #types: number = 0
 
@@ -80,7 +82,7 @@ export class EncodedOrders {
    */
   execute(commands: EncodedCommands, pipeline?: Pipeline): Promise<Uint8Array> {
     const start = (): Promise<Uint8Array> => this.#execute(commands, pipeline, regroupingsMax)
-    return pipeline === undefined ? start() : pipeline.run(start)
+    return pipeline === undefined ? start() : pipeline.run(start, commands.job)
   }
 
   async #execute(commands: EncodedCommands, pipeline: Pipeline | undefined, regroupings: number): Promise<Uint8Array> {
@@ -90,7 +92,10 @@ export class EncodedOrders {
     if (shards.length === 1) return this.#send(shards[0]!, commands, pipeline, regroupings)
     if (commands.isAtomic && shards.length > 1) throw crossShard(shardOf)
     const { parts, partIndexes } = split(commands, shards.length, (name) => shards.indexOf(shardOf.get(name)!))
-    for (const part of parts) part.onError = commands.onError
+    for (const part of parts) {
+      part.onError = commands.onError
+      part.job = commands.job
+    }
     const replies = await Promise.all(
       parts.map((part, index) => this.#send(shards[index]!, part, pipeline, regroupings)),
     )
@@ -106,8 +111,12 @@ export class EncodedOrders {
     pipeline: Pipeline | undefined,
     regroupings: number,
   ): Promise<Uint8Array> {
-    const { bytes, count, isAtomic: atomic, sender } = commands
-    const options = { slots: Array.from(commands.instruments, slotOfInstrument), idempotent: commands.isIdempotent }
+    const { bytes, count, isAtomic: atomic, sender, job } = commands
+    const options = {
+      slots: Array.from(commands.instruments, slotOfInstrument),
+      idempotent: commands.isIdempotent,
+      job,
+    }
     const send = async (turn: Turn | undefined): Promise<Uint8Array> => {
       const request: EncodedRequest = { kind: 'encoded', bytes, count, atomic, turn, ...sender }
       return (await this.#router.call<Uint8Array>(shard, serviceName, request, options)).value

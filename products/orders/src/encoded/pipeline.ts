@@ -12,7 +12,7 @@
 
 import { assert, hasCode } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
-import type { Router } from '@orbitkv/routing'
+import type { Job, Router } from '@orbitkv/routing'
 import { realRandomUint32 } from '@orbitkv/runtime'
 
 /** A batch's position in its stream. */
@@ -53,9 +53,10 @@ export class Pipeline {
   }
 
   /** Starts a batch after those before it. `start` must call `send` for each of its shards before it returns. */
-  run<Value>(start: () => Promise<Value>): Promise<Value> {
+  run<Value>(start: () => Promise<Value>, job?: Job): Promise<Value> {
     if (this.#waitingCount === 0 && !this.#mustDrain) return this.#start(start)
     this.#waitingCount++
+    job?.noteWait()
     const started = this.#waiting.then(async () => {
       if (this.#mustDrain) await Promise.all(Array.from(this.#newest.values(), ({ answered }) => answered))
       this.#waitingCount--

@@ -9,6 +9,6 @@ import { listRoutes, orderRoutes } from './orders.ts'
 
 export function ordersRoutes(api: OrdersApi): Route[] {
   return [commandRoutes, orderRoutes, listRoutes, marketRoutes, ruleRoutes]
-    .flatMap((routesFor) => routesFor((request) => new Session(api, request.caller)))
+    .flatMap((routesFor) => routesFor((request) => new Session(api, request.caller, { job: request.job })))
     .map((one) => ({ ...one, statuses }))
 }
