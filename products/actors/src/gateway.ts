@@ -6,6 +6,7 @@ import {
   type Call,
   clusterVersions,
   type Endpoint,
+  type Job,
   type Router,
   type SlotMap,
 } from '@orbitkv/routing'
@@ -110,6 +111,8 @@ export interface GatewayCallOptions extends SenderOptions, Pick<ActorCallOptions
   /** The idempotency key of the caller's previous call to this actor, which must run first. */
   readonly after?: string | undefined
   readonly ack?: Acknowledgement | undefined
+  /** Once it is abandoned, the call is not sent to a later leader. A call that a shard has accepted still runs. */
+  readonly requestJob?: Job | undefined
 }
 
 type TypeArgument = ActorType | string
@@ -198,13 +201,13 @@ export class ActorGateway implements ActorsWithRuns {
       action,
       idempotency,
     } as const
-    return callActor(this.#router, request, { idempotent: idempotency !== undefined })
+    return callActor(this.#router, request, { idempotent: idempotency !== undefined, job: options.requestJob })
   }
 
   /** Runs the actor's `onRequest`. */
-  async request(type: TypeArgument, id: string, request: PlainRequest): Promise<PlainResponse> {
+  async request(type: TypeArgument, id: string, request: PlainRequest, requestJob?: Job): Promise<PlainResponse> {
     const call = { ...this.#request(type, id, '', [request], {}), method: requestMethod }
-    return decodeValue(await this.#send(call, {})) as PlainResponse
+    return decodeValue(await this.#send(call, { requestJob })) as PlainResponse
   }
 
   get<Type extends ActorType>(type: Type['name'], id: string, options?: GatewayCallOptions): PublicReference<Type>
@@ -433,7 +436,8 @@ export class ActorGateway implements ActorsWithRuns {
     })
   }
 
-  #write(request: CallRequest | DeleteRequest, { timeout, ack = 'quorum' }: GatewayCallOptions): Promise<string> {
+  #write(request: CallRequest | DeleteRequest, options: GatewayCallOptions): Promise<string> {
+    const { timeout, ack = 'quorum', requestJob: job } = options
     if (this.#onlyShard !== undefined && timeout === undefined) {
       const call: Call = {
         shard: 0,
@@ -446,7 +450,12 @@ export class ActorGateway implements ActorsWithRuns {
       return this.#onlyShard.call(call).then(({ value }) => value as string)
     }
     const timeoutMs = timeout === undefined ? this.#timeoutMsOf(request.type) : checkInteger(timeout, 'timeout', 1, day)
-    return sendCall(this.#router, request, { timeoutMs, acknowledgement: ack, mayRepeat: () => this.#repeatsCalls })
+    return sendCall(this.#router, request, {
+      timeoutMs,
+      acknowledgement: ack,
+      job,
+      mayRepeat: () => this.#repeatsCalls,
+    })
   }
 
   /** Connection ids are visible to other clients, so a client supplies a secret instead, and the id is its hash. */

@@ -4,7 +4,7 @@ import { checkOptionNames } from '@orbitkv/store/typed-codec'
 import { actorOptionNames } from './api/option-names.ts'
 
 /** The HTTP routes pass these through the same methods. Applications do not, so no warning lists them. */
-const routeNames = new Set(['user', 'connection', 'visitor', 'isAutomaticKey', 'isSecretKey', 'after'])
+const routeNames = new Set(['user', 'connection', 'visitor', 'isAutomaticKey', 'isSecretKey', 'after', 'requestJob'])
 
 /** Returns `options`. */
 export function checked<Options>(options: Options, call: keyof typeof actorOptionNames): Options {

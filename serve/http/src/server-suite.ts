@@ -78,7 +78,7 @@ interface ServeOptions {
 /** The commands that the standard routes count as. */
 const commandsByClass = {
   read: ['get', 'orbit.range', 'orbit.watch', 'orbit.at'],
-  write: ['set', 'del'],
+  write: ['set', 'del', 'orbit.actor'],
   slow: ['info'],
 }
 const catalogue = new Catalogue(

@@ -76,7 +76,7 @@ export async function callActor<Value>(
 export function sendCall(
   router: Router,
   request: CallRequest | DeleteRequest,
-  options: Pick<CallOptions, 'timeoutMs' | 'acknowledgement' | 'mayRepeat'>,
+  options: Pick<CallOptions, 'timeoutMs' | 'acknowledgement' | 'mayRepeat' | 'job'>,
 ): Promise<string> {
   const { idempotency } = request
   if (request.kind === 'call') assertSendable(router, request.args)

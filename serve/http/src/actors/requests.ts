@@ -77,6 +77,7 @@ export function callOptionsOf(request: ApiRequest & Parameters<typeof idempotenc
     user,
     connection,
     visitor,
+    requestJob: request.job,
   }
 }
 

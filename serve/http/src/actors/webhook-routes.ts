@@ -35,7 +35,7 @@ export function webhookRoutes(gateway: ActorGateway, place: 'server' | 'applicat
         const headers = Object.entries(request.headers).flatMap(([name, value]): [string, string][] =>
           hidden.includes(name) ? [] : [[name, String(value)]],
         )
-        const response = await gateway.request(type, id, { method, url, headers, body })
+        const response = await gateway.request(type, id, { method, url, headers, body }, request.job)
         for (const [name, value] of response.headers) if (!transferHeaders.includes(name)) replyHeaders[name] = value
         if (place === 'server') replyHeaders['content-security-policy'] = 'sandbox'
         return { status: response.status, bytes: response.body.length === 0 ? null : response.body }
