@@ -204,6 +204,10 @@ export class Client implements Session, GateClient, ReplySlotClient {
     return this.#phase === 'closed'
   }
 
+  get wasReset(): boolean {
+    return this.#wasReset
+  }
+
   /** Registers what to call if the connection is reset. After an orderly close, its commands still have to run. */
   onReset(end: () => void): void {
     if (this.#wasReset) end()

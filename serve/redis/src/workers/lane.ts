@@ -20,6 +20,8 @@ export const discardReply: Sink = { feed: () => {}, fail: () => {} }
 export interface LaneConnection extends Pick<Connection, 'onData' | 'onDrain' | 'onClose' | 'send' | 'destroy'> {
   /** Whether it connects to another node. */
   readonly isRemote?: boolean
+  /** Called before each further attempt to open it. The lane may then close. */
+  onRetry?: () => void
 }
 
 /** A lane failed, and none of its unanswered commands has run. */
@@ -92,6 +94,11 @@ export class Lane {
 
   hasCommandOf(sender: unknown): boolean {
     return this.#senders.includes(sender, this.#first)
+  }
+
+  /** Whether it has an unanswered command of a client whose connection was reset. */
+  get hasAbandonedCommand(): boolean {
+    return this.#senders.slice(this.#first).some((sender) => Object(sender).wasReset)
   }
 
   /**

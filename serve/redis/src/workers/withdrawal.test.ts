@@ -1,0 +1,80 @@
+/** What becomes of a write whose client leaves while it waits. Node a leads the shard of `s`, and node b that of `t`. */
+
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { slotOf } from '@orbitkv/routing'
+import { TestCluster } from './cluster-suite.ts'
+
+async function start(t: TestContext, node: string) {
+  const cluster = await TestCluster.start(t)
+  const [leaving, onA, onB] = [await cluster.connect(node), await cluster.connect('a'), await cluster.connect('b')]
+  async function leave(way: string): Promise<void> {
+    const served = Object(leaving.connection).peer
+    const { onClose } = served
+    if (way === 'reset') {
+      served.onClose = () => onClose(new Error('the connection was reset'))
+      served.destroy()
+    } else leaving.connection.end()
+    await cluster.pass(10)
+  }
+  function lock(leader: string, shard: number, key: string): () => void {
+    return cluster.nodes[leader].host.shard(shard)!.locks.take([slotOf(Buffer.from(key), 0, key.length)])
+  }
+  return { cluster, leaving, onA, onB, leave, lock }
+}
+
+for (const way of ['close', 'reset']) {
+  const outcome = `${way === 'close' ? 'runs' : 'does not run'} after a ${way}`
+  const expected = way === 'close' ? '$3\r\nold\r\n' : '$-1\r\n'
+
+  for (const command of ['SET t old', 'MSET s old t old']) {
+    test(`${command} that waits for a leader ${outcome}`, async (t) => {
+      const { cluster, leaving, onB, leave } = await start(t, 'c')
+      const staying = await cluster.connect('c')
+      cluster.depose(1)
+      await staying.say('RPUSH {t}list 1\r\n', 10)
+      await leaving.say(`${command}\r\n`, 100)
+      staying.send('RPUSH {t}list 2\r\n')
+      await leave(way)
+      cluster.elect(1, 'b')
+      await cluster.pass(500)
+      assert.equal(await onB.say('GET t\r\n', 100), expected)
+      assert.equal(await onB.say('LRANGE {t}list 0 -1\r\n', 100), '*2\r\n$1\r\n1\r\n$1\r\n2\r\n')
+      assert.equal(staying.received, ':1\r\n:2\r\n')
+    })
+  }
+
+  test(`a write that waits for a lock of its own server ${outcome}`, async (t) => {
+    const { cluster, leaving, onB, leave, lock } = await start(t, 'b')
+    const unlock = lock('b', 1, 't')
+    await leaving.say('SET t old\r\n', 100)
+    await leave(way)
+    unlock()
+    await cluster.pass(100)
+    assert.equal(await onB.say('GET t\r\n', 200), expected)
+  })
+}
+
+for (const command of ['SET t old', 'MSET s old t old']) {
+  test(`${command} keeps its turn at the last lock that it needs after a reset`, async (t) => {
+    const { cluster, leaving, onB, leave, lock } = await start(t, 'c')
+    const unlock = lock('b', 1, 't')
+    await leaving.say(`${command}\r\n`, 100)
+    await leave('reset')
+    assert.equal(await onB.say('GETSET t new\r\n', 100), '')
+    unlock()
+    await cluster.pass(200)
+    assert.equal(onB.received, '$3\r\nold\r\n')
+  })
+}
+
+test('a write across shards that has yet to lock a key does not overwrite it after a reset', async (t) => {
+  const { cluster, leaving, onA, onB, leave, lock } = await start(t, 'c')
+  const unlock = lock('a', 0, 's')
+  await leaving.say('MSET s old t old\r\n', 100)
+  await leave('reset')
+  assert.equal(await onB.say('SET t new\r\n', 100), '+OK\r\n')
+  unlock()
+  await cluster.pass(200)
+  assert.equal(await onA.say('MGET s t\r\n', 200), '*2\r\n$-1\r\n$3\r\nnew\r\n')
+})
