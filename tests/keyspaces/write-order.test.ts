@@ -7,7 +7,16 @@ import { collect, openShards, serve } from '@orbitkv/http/suite'
 import { realClock } from '@orbitkv/runtime'
 import { portableClock } from '@orbitkv/runtime/portable'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
-import { asDatabase, type Client, type ConnectOptions, clientErrors, connect, u64, utf8 } from 'orbitkv/client'
+import {
+  asDatabase,
+  type Client,
+  type ConnectOptions,
+  clientErrors,
+  connect,
+  structured,
+  u64,
+  utf8,
+} from 'orbitkv/client'
 import { interceptRequests } from './places.ts'
 
 async function start(t: TestContext, options: ConnectOptions = {}) {
@@ -275,6 +284,45 @@ test('the increments of one key keep their order when a rate limit refuses one o
   const expected = Array.from({ length: 10 }, (_, at) => at + 2)
   assert.deepEqual(await Promise.all(expected.map(() => counts.increment('a'))), expected)
   assert.ok(asked > 10)
+})
+
+for (const retryWrites of [true, false]) {
+  test(`no later write overtakes an increment of a very long number, with retryWrites ${retryWrites}`, async (t) => {
+    const { db } = await start(t, { retryWrites })
+    const counts = db.keyspace('counts', { key: utf8, value: structured<bigint>() })
+    const long = 10n ** 5000n
+    const laterWrites = [
+      () => counts.put('a', 7n),
+      () => counts.batch().put('a', 7n).commit(),
+      () => counts.put('a', 7n, { ack: 'quorum' }),
+      () => counts.merge('a', () => 7n),
+    ]
+    for (const write of laterWrites) {
+      await counts.put('a', long)
+      const [first, second, , last] = await Promise.all([
+        counts.increment('a'),
+        counts.increment('a'),
+        write(),
+        counts.increment('a'),
+      ])
+      assert.ok(first === long + 1n && second === long + 2n, `${write}`)
+      assert.deepEqual([last, await counts.get('a')], [8n, 8n])
+    }
+  })
+}
+
+test('a late copy of a request runs none of the writes that the shard has left to the client', async (t) => {
+  const { db } = await start(t)
+  const counts = db.keyspace('counts', { key: utf8, value: structured<bigint>() })
+  await counts.put('a', 10n ** 5000n)
+  const api = db.api as unknown as {
+    send(request: { url: string }, attempt: object, options: object): Promise<unknown>
+  }
+  const { mock } = t.mock.method(api, 'send')
+  await Promise.all([counts.increment('a'), counts.put('a', 7n)])
+  const [request, attempt, options] = mock.calls.find((call) => call.arguments[0].url.includes('/write'))!.arguments
+  await api.send(request, { ...attempt, isOver: false }, options)
+  assert.equal(await counts.get('a'), 7n)
 })
 
 test('close waits for the writes that wait for their turn', async (t) => {

@@ -19,6 +19,10 @@ export const kvErrors = defineErrors('kv', {
     retry: 'no',
     text: 'the writes of this request need several shards, and were not run; send each to /v1/txn',
   },
+  long_counter: {
+    retry: 'no',
+    text: 'an increment has found more than {max} bytes, so it and the later writes of this request were not run; send it as a merge, and then the others',
+  },
   bad_token: { retry: 'no', text: 'invalid {name}: pass it exactly as the server returned it' },
   idempotency_mismatch: { retry: 'no', text: 'this idempotency key was already used for a different write' },
   stale_sequence: { retry: 'no', text: 'the client has since sent later writes on this lane; these were not run' },

@@ -10,7 +10,7 @@ import { type Codec, encodeExactly, float64, i32, json, structured, u32, u64, u6
 import { sumOf } from '@orbitkv/store/typed-codec'
 import type { Increment } from './messages.ts'
 
-/** A longer value is not added to, and the record of a track leaves it out. */
+/** The client adds to a longer value, which would hold up the shard's thread and swell the record of a track. */
 export const counterBytesMax = 4096
 
 const counterCodecs: readonly Codec<unknown>[] = [u32, i32, u64, u64Big, float64, json, structured()]
@@ -19,7 +19,7 @@ const codecsByName = new Map(counterCodecs.map((codec) => [codec.name, codec]))
 /** The encoded sum, or undefined if the value cannot be added to. */
 export function encodedSum({ codec: name, step }: Increment, value: Uint8Array | undefined): Uint8Array | undefined {
   const codec = codecsByName.get(name)
-  if (codec === undefined || (value?.length ?? 0) > counterBytesMax) return undefined
+  if (codec === undefined) return undefined
   try {
     const by = step === '' ? undefined : step.endsWith('n') ? BigInt(step.slice(0, -1)) : Number(step)
     const sum = encodeExactly(codec, sumOf('', codec, '', value && codec.decode(value, 0, value.length), by))

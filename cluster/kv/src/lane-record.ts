@@ -10,7 +10,6 @@ import { minute } from '@orbitkv/base'
 import { type Change, copyValue, engineErrors, keyspaceTable, putChange } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
-import { counterBytesMax } from './increment.ts'
 import type { Lane, WriteResult } from './messages.ts'
 
 const laneKeyspace = keyspaceTable.kv.lanes
@@ -25,10 +24,11 @@ const outcomes = {
   deleted: 2,
   conflict: 3,
   stale: 4,
-  counted: 5,
-  failed: 6,
-  added: 7,
-  notAdded: 8,
+  tooLong: 5,
+  counted: 6,
+  failed: 7,
+  added: 8,
+  notAdded: 9,
 } as const
 /** The length of a counter that was absent. */
 const absent = 0xffff
@@ -84,6 +84,7 @@ export class LaneRecord {
         deleted: outcome === outcomes.counted ? count : outcome === outcomes.deleted ? 1 : 0,
         failedCondition: hasSucceeded ? -1 : outcome === outcomes.failed ? count : 0,
         ...(outcome === outcomes.stale && { isStale: true }),
+        ...(outcome === outcomes.tooLong && { isTooLong: true }),
         ...(isOfCounter && { found: bytes === undefined ? null : { revision: 0, value: bytes } }),
       })
     }
@@ -117,10 +118,10 @@ export class LaneRecord {
   }
 }
 
-function outcomeOf({ deleted, failedCondition, isStale, found }: WriteResult): number {
+function outcomeOf({ deleted, failedCondition, isStale, isTooLong, found }: WriteResult): number {
   if (isStale) return outcomes.stale
-  if (found === null || (found !== undefined && found.value.length <= counterBytesMax))
-    return failedCondition < 0 ? outcomes.added : outcomes.notAdded
+  if (isTooLong) return outcomes.tooLong
+  if (found !== undefined) return failedCondition < 0 ? outcomes.added : outcomes.notAdded
   if (failedCondition >= 0) return failedCondition === 0 ? outcomes.conflict : outcomes.failed
   return deleted === 0 ? outcomes.written : deleted === 1 ? outcomes.deleted : outcomes.counted
 }

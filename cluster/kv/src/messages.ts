@@ -211,6 +211,8 @@ export interface WriteResult {
   readonly revisions?: readonly (readonly [shard: number, revision: number])[]
   /** In a group: nothing was written, because a record does not have the revision that its index entries replace. */
   readonly isStale?: boolean
+  /** In a group: the increment has found a value that is too long to add to, which ends the group. */
+  readonly isTooLong?: boolean
   /** In a group: the caller of this merge or increment should give way to a transaction. */
   readonly isContested?: boolean
   /** The record that an increment or a stale write has found. It is null for none, and undefined if it is left out. */

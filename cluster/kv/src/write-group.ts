@@ -4,6 +4,9 @@
  *
  * Invariants: a write and its result in the lane record are in the same batch; and no batch changes a key twice, so each
  * version of a key has a revision of its own.
+ *
+ * An increment of a very long value ends the group, and the client sends it and the rest in other requests. The record has that
+ * result, so a delayed copy of the group runs none of them.
  */
 
 import { assert, hasCode, KiB } from '@orbitkv/base'
@@ -11,7 +14,7 @@ import { type Change, ColdRecord, copyValue, gather, Loads } from '@orbitkv/engi
 import type { Shard } from '@orbitkv/shard'
 import type { ShardOwner } from '@orbitkv/store'
 import { failedOutcome, kvErrors } from './errors.ts'
-import { encodedSum } from './increment.ts'
+import { counterBytesMax, encodedSum } from './increment.ts'
 import { checkWritable, hashOf, isUnclaimed } from './indexes/updates.ts'
 import { type IndexedResult, LaneRecord } from './lane-record.ts'
 import type {
@@ -28,8 +31,9 @@ import type {
 import { findRecord } from './reads.ts'
 import { appendWithRecord, planWrite, revisionOf, toChange } from './writes.ts'
 
-/** A reply carries the records that its refused writes have found up to about this size. The client reads the others. */
+/** A reply carries the records that its stale writes have found up to about this size. The client reads the others. */
 const foundBytesMax = 512 * KiB
+const refused = { revision: 0, deleted: 0, failedCondition: 0 }
 
 interface Plan {
   readonly changes: readonly Change[]
@@ -50,16 +54,19 @@ export function applyWriteGroup(
   let foundBytes = 0
   /** The client sends a write again after this error, so the later ones must not run before it. */
   let cold: unknown
+  let hasEnded = [...results.values()].some(({ isTooLong }) => isTooLong)
   const apply = (run: readonly GroupMember[]): void => {
+    if (hasEnded) return
     try {
       if (cold !== undefined) throw cold
       const [first] = run
       const planned = first.op === 'write' ? planAtomic(shard, first, results) : plan(owner, run as KeyWrite[])
       appendWithRecord(owner, planned.changes, record?.changeWith(planned.results))
       for (const [index, result] of planned.results) {
-        const isRefused = result.found && result.failedCondition >= 0
-        if (isRefused) foundBytes += result.found.value.length
-        results.set(index, isRefused && foundBytes > foundBytesMax ? { ...result, found: undefined } : result)
+        const isCarried = result.isStale && result.found
+        if (isCarried) foundBytes += result.found.value.length
+        results.set(index, isCarried && foundBytes > foundBytesMax ? { ...result, found: undefined } : result)
+        if (result.isTooLong) hasEnded = true
       }
       for (const change of planned.changes) changes.push(change)
     } catch (error) {
@@ -74,14 +81,22 @@ export function applyWriteGroup(
   const open = writes.filter(({ index }) => !results.has(index))
   if (open.length === 1) apply(open)
   else for (const run of distinctRuns(open)) apply(run)
-  return { outcomes: writes.map(({ index }) => failures.get(index) ?? { value: results.get(index) }), changes }
+  const refusal = hasEnded ? failedOutcome(kvErrors.long_counter({ max: counterBytesMax })) : undefined
+  return { outcomes: writes.map(({ index }) => failures.get(index) ?? outcomeOf(results.get(index), refusal)), changes }
 }
 
 /** The outcomes of a group with keys of other shards. It may have run before a split, and can never run now. */
 export function refuseWriteGroup(owner: ShardOwner, writes: readonly GroupMember[], lane: Lane | undefined): Outcome[] {
   const results = lane && new LaneRecord(owner, lane).results
   const refusal = failedOutcome(kvErrors.spans_shards())
-  return writes.map(({ index }) => (results?.has(index) ? { value: results.get(index) } : refusal))
+  return writes.map(({ index }) => outcomeOf(results?.get(index), refusal))
+}
+
+/** `refusal` is the outcome of a write that was not run. */
+function outcomeOf(result: WriteResult | undefined, refusal: Outcome | undefined): Outcome {
+  if (result !== undefined && !result.isTooLong) return { value: result }
+  assert(refusal !== undefined, 'a write has a result unless its group was refused')
+  return refusal
 }
 
 /** Loads what a group reads apart from the headers of its keys, because a disk read after the first write would block. */
@@ -130,8 +145,10 @@ function planKeyWrite(owner: ShardOwner, write: KeyWrite): Planned {
 function planIncrement(owner: ShardOwner, increment: Increment): Planned {
   const { key, keyspace, ttl, lease } = increment
   const found = foundBy(owner, increment)
+  if (found && found.value.length > counterBytesMax)
+    return { result: { ...refused, isTooLong: true }, change: undefined }
   const value = encodedSum(increment, found?.value)
-  if (value === undefined) return { result: { revision: 0, deleted: 0, failedCondition: 0, found }, change: undefined }
+  if (value === undefined) return { result: { ...refused, found }, change: undefined }
   const put = { op: 'put', key, keyspace, value, ttl, lease, keepExpiry: true } as const
   checkWritable(owner, put)
   return { result: { revision: 0, deleted: 0, failedCondition: -1, found }, change: toChange(owner, put) }
@@ -139,7 +156,6 @@ function planIncrement(owner: ShardOwner, increment: Increment): Planned {
 
 function planAtomic(shard: Shard, write: GroupedWrite, results: ReadonlyMap<number, WriteResult>): Plan {
   const { owner } = shard.store
-  const refused = { revision: 0, deleted: 0, failedCondition: 0 }
   const before = write.follows ? results.get(write.index - 1) : undefined
   if (write.follows && before?.failedCondition !== -1) return { changes: [], results: [[write.index, refused]] }
   try {

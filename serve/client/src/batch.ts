@@ -183,7 +183,7 @@ export class Batch {
         else if (error.code === 'engine.cold' && !this.#hasColdReads) hasColdReads = true
         else if (error.code !== 'kv.reply_too_large') {
           const refusal = new ServerError(error)
-          const isOfRequest = error.code === 'kv.condition_failed' || error.code === 'kv.spans_shards'
+          const isOfRequest = /^kv\.(condition_failed|spans_shards|long_counter)$/.test(error.code)
           if (isRepeatable && mayHaveRun(refusal)) failure = refusal
           else if (wasNotRun(refusal) || isOfRequest) failure ??= refusal
           else this.#take(open[at]!)?.reject(refusal)

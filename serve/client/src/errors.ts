@@ -45,12 +45,13 @@ export function asServerError(status: number, { code, message, retry, details }:
 }
 
 /**
- * Whether a server has refused a request in this form, and has run none of it. It may be older, or part of a cluster that is
- * not upgraded. Its limit on a body may be low, or a split may have moved some keys of the request.
+ * Whether a server has refused a request in this form, and has run none of its open operations. It may be older, or part of a cluster that is
+ * not upgraded. Its limit on a body may be low, a split may have moved some keys of the request, or a counter may be too
+ * long for its shard.
  */
 export function isUnsupported(error: unknown): boolean {
   return (
     error instanceof ServerError &&
-    /\.(malformed|bad_request|no_such_route|body_too_large|spans_shards)$/.test(error.code)
+    /\.(malformed|bad_request|no_such_route|body_too_large|spans_shards|long_counter)$/.test(error.code)
   )
 }

@@ -292,8 +292,8 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       const added = await batcher.run<PackedOutcome | Merged>(operation, options, sending)
       if ('value' in added) return added.value as Value
       const { found, failedCondition, isContested } = added
-      // The shard has computed the same from this value, so this throws the reason of a refusal. It leaves out only a long value.
-      const sum = add(found ? this.decodeValue(key, found.value) : found === null ? undefined : ({} as Value))
+      // The shard has computed the same from this value, so this throws the reason of a refusal.
+      const sum = add(found ? this.decodeValue(key, found.value) : undefined)
       if (isContested) await (await this.loadQueries()).giveWayInTurn(this.#remote, operation, options)
       if (failedCondition < 0) return sum
       this.encodeValue(key, sum)

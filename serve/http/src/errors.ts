@@ -57,6 +57,7 @@ const commonStatuses: Statuses = {
     'kv.wrong_type',
     'kv.stale_sequence',
     'kv.spans_shards',
+    'kv.long_counter',
     'kv.keyspace_indexed',
     'kv.stale_entries',
     'kv.index_missing',
