@@ -43,6 +43,11 @@ test('each call takes as few requests as it can, and none leaves a receipt', asy
       own.put('a', (await own.get('a'))! + (await own.get('b'))!)
       named.put('ann', visit(await named.get('ann')))
     })
+  const total = () =>
+    db.transact(async (tx) => {
+      const { entries } = await counts.in(tx).page()
+      counts.in(tx).put('total', entries.length + (await counts.in(tx).get('a'))!)
+    })
   const calls: [string, () => Promise<unknown>, string[]][] = [
     ['look-up', () => byEmail.get('ann@'), [scan]],
     ['page', () => byEmail.page({ limit: 20 }), [scan]],
@@ -56,9 +61,28 @@ test('each call takes as few requests as it can, and none leaves a receipt', asy
     ['merge with indexes', () => users.merge('ann', visit), [read, write]],
     ['batch', () => counts.batch().put('c', 1).delete('d').commit(), [write]],
     ['transaction with three reads', transfer, [read, read, read, write]],
+    ['transaction with a look-up', () => db.transact((tx) => users.in(tx).index('byEmail').get('ann@')), [scan]],
   ]
   for (const [name, call, expected] of calls) assert.deepEqual(await requestsOf(call), expected, name)
   assert.equal(stores[0].owner.count(receiptKeyspace), 0)
+  // A commit that validates a range goes alone, and has a receipt.
+  assert.deepEqual(await requestsOf(total), [scan, read, 'transaction'])
+})
+
+test("a transaction's range takes the snapshots that it lacks, and keeps those that it has", async (t) => {
+  const { db, counts, requestsOf } = await start(t, 2)
+  const seen: unknown[] = []
+  const run = () =>
+    db.transact(async (tx) => {
+      await counts.in(tx).get('a')
+      if (seen.length === 0) await counts.batch().put('a', 10).put('b', 20).commit()
+      seen.push((await counts.in(tx).page()).entries.map(({ value }) => value))
+    })
+  assert.deepEqual((await requestsOf(run)).slice(0, 3), [read, 'transaction', scan])
+  assert.deepEqual(seen, [
+    [1, 20],
+    [10, 20],
+  ])
 })
 
 test('the calls of one turn share a request, whatever their keyspaces and transactions are', async (t) => {

@@ -178,9 +178,9 @@ export interface Get extends InKeyspace {
 }
 
 /** The entry that a get has read at a snapshot of its shard, which was taken for it. */
-export interface SnapshotRead {
+export interface SnapshotRead<Result = Entry | undefined> {
   readonly snapshot: string
-  readonly entry: Entry | undefined
+  readonly result: Result
 }
 
 /** Applies all mutations atomically, in one revision of each shard, if all conditions hold. */

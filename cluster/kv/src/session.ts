@@ -28,7 +28,7 @@ import {
   type Write,
   type WriteResult,
 } from './messages.ts'
-import { formatPosition, formatSession, type Position, partsWith, revisionOfShard } from './position.ts'
+import { formatPosition, formatSession, type Position, parsePosition, partsWith, revisionOfShard } from './position.ts'
 import { mergePages, slotOfKey, slotOfRange, slotOfRead, type Target, targetsOf } from './ranges.ts'
 import { type Revisions, takeSnapshot } from './snapshot.ts'
 import { type StoredGrant, slotOfToken } from './tokens.ts'
@@ -131,7 +131,7 @@ export class KvSession {
         own.map((get) => ({ ...get, at })),
       )
       return outcomes.map((one) =>
-        'error' in one ? one : { value: { snapshot, entry: one.value as Entry | undefined } },
+        'error' in one ? one : { value: { snapshot, result: one.value as Entry | undefined } },
       )
     }
     return this.#onceUp(slots, () => this.#perShard(gets, slots, read))
@@ -168,6 +168,19 @@ export class KvSession {
     const page = this.#readAtOnce<Page>({ ...target, timeoutMs }, { kind: 'scan', scan, at: undefined })
     if (!(page instanceof Promise)) return page
     return page.catch((error) => (hasCode(error, 'routing.wrong_shard') ? this.scan(scan) : Promise.reject(error)))
+  }
+
+  /** Takes a snapshot of the shards that the scan needs, and reads at it. A shard in the session's snapshot keeps that revision. */
+  async scanAtNewSnapshot(scan: Scan): Promise<SnapshotRead<Page>> {
+    const { snapshot: known = [], timeoutMs } = this.#options
+    const slot = slotOfRead(scan)
+    const take = (): Promise<Revisions> => this.#revisions(slot, undefined, timeoutMs)
+    const token = formatPosition(...(await this.#onceUp(slot === undefined ? undefined : [slot], take)))
+    const added = parsePosition(token, 'snapshot').filter(({ first }) => partsWith(known, [first]).length === 0)
+    const session = new KvSession(this.#router, { ...this.#options, snapshot: [...known, ...added] })
+    const result = await session.scan(scan)
+    for (const [shard, revision] of session.#seen) this.#note(shard, revision)
+    return { snapshot: token, result }
   }
 
   /** Runs short scans with one call for each shard. Each has its own outcome. */

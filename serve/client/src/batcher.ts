@@ -173,7 +173,7 @@ export class Batcher {
   #groupFor(operation: PackedOperation<Bytes>, snapshot: string | undefined, options: Options): Group {
     const transport = this.#transport
     const { op } = operation
-    const kind = operation.takesSnapshot ? 'first get' : op === 'get' || op === 'scan' ? op : 'write'
+    const kind = op === 'scan' ? op : op !== 'get' ? 'write' : operation.takesSnapshot ? 'first get' : op
     const { timeout, consistency, session, ack, idempotencyKey, at, durability } = options
     // A request belongs to one trace, so traced operations share a batch only with those of the same span.
     const traceparent = transport.traceparent()

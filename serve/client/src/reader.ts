@@ -5,7 +5,7 @@
 
 import { hasCode, isBytes } from '@orbitkv/base'
 import type { RetryQueues } from '@orbitkv/store/typed-codec'
-import { type PackedEntry, sharedScanEntriesMax } from '@orbitkv/wire'
+import { type PackedEntry, type PackedOperation, sharedScanEntriesMax } from '@orbitkv/wire'
 import { type Batcher, batchWeightMax } from './batcher.ts'
 import type { Declaration } from './declaration.ts'
 import { checkNames, type NamedKeyspace, toBytes } from './encoding.ts'
@@ -131,27 +131,10 @@ export class RemoteReader extends BaseReader {
 
   async page(options: RangeOptions = {}): Promise<Page<ReadBytes>> {
     this.#assertOpen?.()
-    const { transport, batcher } = this.remote
-    const { prefix, gt, gte, lt, lte, reverse, limit = 100, keysOnly, cursor } = options
-    const { snapshot, keyspace } = this.scope
-    if (keyspace !== undefined) transport.requireUpgraded('a typed keyspace')
-    checkNames(options, 'range', transport.isStrict)
-    const index = keyspace?.index
-    const scan = { prefix, gt, gte, lt, lte, reverse, limit, cursor, index }
-    const operation = { op: 'scan', key: '', keyspace, keysOnly, scan } as const
-    const alone = async (): Promise<Page<ReadBytes>> =>
-      (await transport.loadQueries()).jsonPage(transport, operation, snapshot, options)
-    // The JSON route converts or refuses the arguments that have no packed form.
-    const isPackable =
-      [prefix, gt, gte, lt, lte].every((bound) => bound === undefined || typeof bound === 'string' || isBytes(bound)) &&
-      [reverse, keysOnly].every((flag) => flag === undefined || typeof flag === 'boolean') &&
-      limit >>> 0 === limit &&
-      (cursor === undefined || (typeof cursor === 'string' && cursor !== ''))
-    if (!transport.takesAllOperations || !isPackable) return await alone()
-    // Scans that share a request go to every shard, which a range of one hash tag need not depend on.
-    const isShared = cursor === undefined && (index !== undefined || !transport.nodes.hasShards)
-    const weight = isShared ? (limit * batchWeightMax) / sharedScanEntriesMax : Infinity
-    return await batcher.run(operation, options, { snapshot, alone, weight })
+    const { transport } = this.remote
+    return await readPage(this.remote, this.scope, options, async (operation) =>
+      (await transport.loadQueries()).jsonPage(transport, operation, this.scope.snapshot, options),
+    )
   }
 
   async *range(options: RangeOptions = {}): AsyncIterable<Entry<ReadBytes>> {
@@ -197,6 +180,33 @@ export class RemoteSnapshot extends RemoteReader implements Snapshot {
   [Symbol.dispose](): void {
     this.close()
   }
+}
+
+/** Sends a scan, or calls `unpacked` if the scan or the server needs another form. */
+export function readPage<Result>(
+  { transport, batcher }: Remote,
+  { snapshot, keyspace, takesSnapshot }: Scope & Pick<PackedOperation, 'takesSnapshot'>,
+  options: RangeOptions,
+  unpacked: (operation: PackedOperation<Bytes>) => Promise<Result>,
+): Promise<Result> {
+  const { prefix, gt, gte, lt, lte, reverse, limit = 100, keysOnly, cursor } = options
+  if (keyspace !== undefined) transport.requireUpgraded('a typed keyspace')
+  checkNames(options, 'range', transport.isStrict)
+  const index = keyspace?.index
+  const scan = { prefix, gt, gte, lt, lte, reverse, limit, cursor, index }
+  const operation = { op: 'scan', key: '', keyspace, keysOnly, takesSnapshot, scan } as const
+  const alone = (): Promise<Result> => unpacked(operation)
+  // The JSON route converts or refuses the arguments that have no packed form.
+  const isPackable =
+    [prefix, gt, gte, lt, lte].every((bound) => bound === undefined || typeof bound === 'string' || isBytes(bound)) &&
+    [reverse, keysOnly].every((flag) => flag === undefined || typeof flag === 'boolean') &&
+    limit >>> 0 === limit &&
+    (cursor === undefined || (typeof cursor === 'string' && cursor !== ''))
+  if (!transport.takesAllOperations || !isPackable) return alone()
+  // Scans that share a request go to every shard, which a range of one hash tag need not depend on.
+  const isShared = !takesSnapshot && cursor === undefined && (index !== undefined || !transport.nodes.hasShards)
+  const weight = isShared ? (limit * batchWeightMax) / sharedScanEntriesMax : Infinity
+  return batcher.run(operation, options, { snapshot, alone, weight })
 }
 
 /** The batcher copies each key and value out of its reply, so none is in shared memory. */

@@ -10,6 +10,9 @@ import type { CallOptions, Query, ReadOptions } from './types.ts'
 /** How long a transaction waits for a snapshot of all shards if it reads only some, since one of the others may be down. */
 const optionalSnapshotMs = 1000
 
+/** A read that takes a snapshot. It resolves to the result of `alone` if it has no packed form. */
+type FirstRead<Result> = (alone: () => Promise<undefined>) => Promise<PackedSnapshotRead<Result> | undefined>
+
 export class ShardSnapshots {
   readonly #remote: Remote
   readonly #options: CallOptions
@@ -53,28 +56,13 @@ export class ShardSnapshots {
     const options: ReadOptions = { timeout, signal, consistency: 'strong' }
     const slot = slotOf(key, 0, key.length)
     this.#slotsRead.add(slot)
-    const readFirst = async (): Promise<PackedSnapshotRead | undefined> => {
-      if (this.#revisionOf(slot) !== undefined) return undefined
-      let read: PackedSnapshotRead | undefined
-      try {
-        if (transport.takesAllOperations)
-          read = await batcher.run({ op: 'get', key, keyspace, takesSnapshot: true }, options, {
-            alone: async () => undefined,
-          })
-      } catch (error) {
-        // A transaction can go on after this error, and needs the snapshot then.
-        if (!hasCode(error, 'kv.wrong_type')) throw error
-      }
-      if (read === undefined) await this.#take({ key })
-      else this.#add(read.snapshot, false)
-      return read
-    }
-    // Concurrent reads of a shard share one snapshot.
-    const first = this.#revisionOf(slot) === undefined ? await this.#extensions.run(readFirst) : undefined
-    if (first !== undefined) return first.entry
+    const readFirst: FirstRead<PackedEntry | undefined> = (alone) =>
+      batcher.run({ op: 'get', key, keyspace, takesSnapshot: true }, options, { alone })
+    const first = this.#covers(slot) ? undefined : await this.#extend(slot, { key }, readFirst)
+    if (first !== undefined) return first.result
     const at = this.#revisionOf(slot)
     const alone = async (): Promise<PackedEntry | undefined> => {
-      const entry = await this.#snapshot.in(keyspace).getEntry(key, { timeout, signal })
+      const entry = await new RemoteSnapshot(this.#remote, this.token).in(keyspace).getEntry(key, { timeout, signal })
       return entry && { expiresAt: 0, ...entry }
     }
     return transport.takesAllOperations && at !== undefined
@@ -82,18 +70,37 @@ export class ShardSnapshots {
       : await alone()
   }
 
-  /** Takes any snapshots that the range still needs, and returns the combined snapshot. */
-  ofRange(bounds: Query): Promise<RemoteSnapshot> {
+  /** Takes any snapshots that a range still needs. Resolves to the result of `read`, if that has taken them. */
+  async ofRange<Result>(bounds: Query, read: FirstRead<Result>): Promise<Result | undefined> {
     this.#hasReadRange = true
+    return (await this.#extend(undefined, bounds, read))?.result
+  }
+
+  /** The token of the snapshots so far. */
+  get token(): string {
+    return this.#parts.map(([first, last, revision]) => `${first}-${last}.${revision}`).join()
+  }
+
+  /** Concurrent reads of a shard share one snapshot, so they take theirs in turn. */
+  #extend<Result>(slot: number | undefined, bounds: Query, read: FirstRead<Result>): ReturnType<FirstRead<Result>> {
     return this.#extensions.run(async () => {
-      if (this.#slotsCovered < slotCount) await this.#take(bounds)
-      return this.#snapshot
+      if (this.#covers(slot)) return undefined
+      let first: PackedSnapshotRead<Result> | undefined
+      try {
+        if (this.#remote.transport.takesAllOperations) first = await read(async () => undefined)
+      } catch (error) {
+        // A transaction can go on after this error, and needs the snapshot then.
+        if (!hasCode(error, 'kv.wrong_type')) throw error
+      }
+      if (first === undefined) await this.#take(bounds)
+      else this.#add(first.snapshot, false)
+      return first
     })
   }
 
-  get #snapshot(): RemoteSnapshot {
-    const token = this.#parts.map(([first, last, revision]) => `${first}-${last}.${revision}`).join()
-    return new RemoteSnapshot(this.#remote, token)
+  /** Undefined stands for all slots. */
+  #covers(slot: number | undefined): boolean {
+    return slot === undefined ? this.#slotsCovered >= slotCount : this.#revisionOf(slot) !== undefined
   }
 
   #revisionOf(slot: number): number | undefined {

@@ -39,7 +39,7 @@ const allowedFlags: Record<'alone' | 'condition' | 'mutation', Partial<Record<Ki
     delete: ofVersion1 | keyspace | idempotencyKey,
     increment: ttl | lease | keyspace,
     write: 0,
-    scan: keysOnly | keyspace,
+    scan: keysOnly | keyspace | takesSnapshot,
   },
   condition: { get: ifRevision | keyspace, scan: keyspace },
   mutation: { put: ttl | lease | keyspace | keepExpiry | indexed, delete: keyspace | indexed },
@@ -68,7 +68,7 @@ class OperationReader extends ByteReader {
     const index = this.u8()
     const set = this.u8()
     if (allowed[op] === undefined || (set & ~allowed[op]) !== 0) throw malformed('unknown operation or flag')
-    const isGet = op === 'get'
+    const isRead = op === 'get' || op === 'scan'
     return {
       op,
       index,
@@ -79,11 +79,11 @@ class OperationReader extends ByteReader {
       lease: set & lease ? this.u64() : undefined,
       ifRevision: set & ifRevision ? this.u64() : undefined,
       keyspace: set & keyspace ? this.#readKeyspace() : undefined,
-      at: isGet && set & at ? this.u64() : undefined,
-      takesSnapshot: isGet && set & takesSnapshot ? true : undefined,
-      keepExpiry: !isGet && set & keepExpiry ? true : undefined,
+      at: isRead && set & at ? this.u64() : undefined,
+      takesSnapshot: isRead && set & takesSnapshot ? true : undefined,
+      keepExpiry: !isRead && set & keepExpiry ? true : undefined,
       idempotencyKey: set & idempotencyKey ? this.#text(256) : undefined,
-      indexed: !isGet && set & indexed ? this.#indexing() : undefined,
+      indexed: !isRead && set & indexed ? this.#indexing() : undefined,
       write: op === 'write' ? this.#write() : undefined,
       scan: op === 'scan' ? this.#scan() : undefined,
     }

@@ -25,7 +25,7 @@ export const flags = {
   lease: 4,
   ifRevision: 8,
   keyspace: 16,
-  /** These two are of a get. */
+  /** These two are of a read. */
   at: 32,
   takesSnapshot: 64,
   /** These three are of a put or delete. */
@@ -47,7 +47,7 @@ export interface PackedOperation<Bytes = Uint8Array> {
   readonly keyspace?: PackedKeyspace | undefined
   /** The revision of its shard at which a get reads. */
   readonly at?: number | undefined
-  /** Whether a get takes a snapshot of its shard, reads at it, and returns its token too. */
+  /** Whether a get or scan takes a snapshot of its shards, reads at it, and returns its token too. */
   readonly takesSnapshot?: boolean | undefined
   readonly keepExpiry?: boolean | undefined
   readonly idempotencyKey?: string | undefined

@@ -45,10 +45,10 @@ export interface PackedPage {
   readonly cursor: string | undefined
 }
 
-/** The result of a get that has taken a snapshot. */
-export interface PackedSnapshotRead {
+/** The result of a get or scan that has taken a snapshot. */
+export interface PackedSnapshotRead<Result = PackedEntry | undefined | PackedPage> {
   readonly snapshot: string
-  readonly entry: PackedEntry | undefined
+  readonly result: Result
 }
 
 /** Of a get, its entry or undefined; of a put, the revision; of a delete, whether the key existed. */
@@ -80,7 +80,7 @@ export function writeResult(writer: ByteWriter, result: PackedResult): void {
   else if ('snapshot' in result) {
     writer.u8(tags.snapshot)
     writer.blob(result.snapshot)
-    writeResult(writer, result.entry)
+    writeResult(writer, result.result)
   } else writeOutcome(writer, result)
 }
 
@@ -136,7 +136,7 @@ export function readResults(body: Uint8Array, keep: (view: Uint8Array) => Uint8A
       case tags.page:
         return readPage()
       case tags.snapshot:
-        return { snapshot: decodeText(reader.blob()), entry: readResult() as PackedEntry | undefined }
+        return { snapshot: decodeText(reader.blob()), result: readResult() as PackedSnapshotRead['result'] }
       default:
         throw wireErrors.malformed({ problem: 'unknown result' })
     }

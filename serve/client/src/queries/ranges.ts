@@ -16,19 +16,21 @@ type IsEnough = (page: Page<ReadBytes>) => boolean
 
 /**
  * The caller is likely to stop after `expected` entries. Each further page is twice as long. A caller that can tell whether
- * it will stop within a page passes `isEnough`.
+ * it will stop within a page passes `isEnough`, and one that has read the first page already passes it as `first`.
  */
 export async function* scan(
   reader: RemoteReader,
   options: RangeOptions,
   expected: number = pageEntriesMax,
   isEnough?: IsEnough,
+  first?: Page<ReadBytes>,
 ): AsyncIterable<Entry<ReadBytes>> {
   checkInteger('limit', options.limit, 0)
   for (let { cursor, limit: left = Infinity } = options; left > 0; expected *= 2) {
     const limit = Math.min(left, expected, pageEntriesMax)
     if (limit === left) isEnough = ({ entries }) => entries.length === left
-    const page = await pageOfRange(reader, { ...options, cursor, limit }, isEnough)
+    const page = first ? { ...first, reader } : await pageOfRange(reader, { ...options, cursor, limit }, isEnough)
+    first = undefined
     yield* page.entries
     if (page.cursor === undefined) return
     left -= page.entries.length

@@ -2,10 +2,11 @@
 
 import { prefixEnd } from '@orbitkv/bytes/portable'
 import { checkInteger, checkNames, fromLatin1, refuseOption, toBytes } from '../encoding.ts'
+import { RemoteReader, readPage } from '../reader.ts'
 import { nameOf, type RemoteTransaction } from '../transaction.ts'
-import type { Entry, RangeOptions, ReadBytes } from '../types.ts'
+import type { Entry, Page, RangeOptions, ReadBytes } from '../types.ts'
 import { withOwnWrites } from './own-writes.ts'
-import { scan } from './ranges.ts'
+import { pageEntriesMax, scan } from './ranges.ts'
 
 export async function* rangeIn(tx: RemoteTransaction, options: RangeOptions): AsyncIterable<Entry<ReadBytes>> {
   checkInteger('limit', options.limit, 0)
@@ -36,12 +37,18 @@ export async function* storedIn(
   const { gte, lt } = intervalOf(options)
   const whole = { gte: fromLatin1(gte), lt: lt === undefined ? lt : fromLatin1(lt) }
   const index = keyspace?.index
-  // The entries of an index are on every shard, whatever hash tag their bytes may seem to have.
-  const snapshot = await execution.snapshots.ofRange(index ? { gte: '' } : whole)
+  const { remote, snapshots } = execution
   const { timeout, signal } = execution.options
-  const read = { ...whole, limit: 0, cursor: snapshot.token, index }
+  const call = { ...options, timeout, signal }
+  // The entries of an index are on every shard, whatever hash tag their bytes may seem to have.
+  const first = await snapshots.ofRange<Page<ReadBytes>>(index ? { gte: '' } : whole, (alone) => {
+    const scope = { keyspace, snapshot: snapshots.token || undefined, takesSnapshot: true }
+    return readPage(remote, scope, { ...call, limit: Math.min(expected, pageEntriesMax) }, alone)
+  })
+  const snapshot = snapshots.token
+  const read = { ...whole, limit: 0, cursor: snapshot, index }
   rangeReads.push(read)
-  for await (const entry of scan(snapshot.in(keyspace), { ...options, timeout, signal }, expected)) {
+  for await (const entry of scan(new RemoteReader(remote, { keyspace, snapshot }), call, expected, undefined, first)) {
     if (options.reverse === true) read.gte = entry.key.slice()
     else read.lt = fromLatin1(`${nameOf(entry.key)}\0`)
     read.limit++

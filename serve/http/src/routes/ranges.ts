@@ -123,14 +123,25 @@ function packedScanRoute(router: Router): Route {
         const problem = `the scans of one request may have no cursor, and ${sharedScanEntriesMax} entries together`
         throw httpErrors.bad_request({ problem })
       }
+      const takesSnapshot = operations.some((operation) => operation.takesSnapshot)
+      if (takesSnapshot && isShared)
+        throw httpErrors.bad_request({ problem: 'a scan that takes a snapshot must be alone' })
       const batch = new PackedBatch(caller, operations, ({ op, scan, keyspace, keysOnly = false }) => {
         if (scan === undefined) throw httpErrors.bad_request({ problem: `${op} is not a scan` })
+        if (takesSnapshot && scan.cursor) throw kvErrors.bad_token({ name: 'cursor' })
+        if (takesSnapshot) caller.authorize('orbit.at')
         const { index, limit, reverse = false } = scan
         if (limit < 1 || limit > pageEntriesMax) validate(pageQuery.limit, String(limit), 'query.limit')
         return admitScan(router, caller, toKeyRange(scan), { keyspace, index, limit, reverse, keysOnly })
       })
       const scans = batch.admitted
       if (scans.length === 0) return batch.reply([])
+      if (takesSnapshot) {
+        const read = withSession(router, request, (session) => session.scanAtNewSnapshot(scans[0]))
+        return andThen(read, ({ snapshot, result }) =>
+          batch.reply([{ snapshot, result: packedPageOf(result, cursorOfKey) }]),
+        )
+      }
       if (!isShared) {
         const page = readPage(router, request, scans[0], operations[0].scan?.cursor)
         return andThen(page, (read) => batch.reply([packedPageOf(read, read.cursorAfter)]))
