@@ -65,7 +65,7 @@ async function servePage(t: TestContext, script: string): Promise<string> {
 
 const codecs = 'bytes, float64, i32, json, jsonOf, msgpack, structured, tuple, u32, u64, u64Big, utf8'
 // docs/decisions/packaging.md has the reasons for these budgets.
-const bytesMax = 47_500
+const bytesMax = 46_000
 for (const [what, names, firstBytesMax] of [
   ['all codecs', `{ connect, ${codecs} }`, 30_700],
   ['actors', '{ connect, actorsOf }', 32_400],

@@ -37,7 +37,7 @@ async function start(t: TestContext, clusterVersion: number, settings: Parameter
       increment: () => counts.increment('a'),
       merge: () => texts.merge('old', () => value),
       transaction: () => db.transact(async (tx) => tx.put('a3', `${await tx.get('a1')}${await tx.get('a2')}${value}`)),
-      'transaction with a range': () => db.transact((tx) => counts.in(tx).page()),
+      'transaction with a range': () => db.transact((tx) => Array.fromAsync(counts.in(tx).range())),
     }
     return { db, texts, calls }
   }

@@ -45,9 +45,10 @@ import {
 } from '@orbitkv/actors/api'
 import { hasCode } from '@orbitkv/base'
 import { type Api, type ApiCall, type Client, encodePathSegment } from '@orbitkv/client'
-import { awaited, portableClock as clock, realRandomUint32 } from '@orbitkv/runtime/portable'
-import { checkOptionNames } from '@orbitkv/store/typed-codec'
+import { awaited, portableClock as clock, randomId } from '@orbitkv/runtime/portable'
+import { checkOptionNames } from '@orbitkv/store/typed-rules'
 import { CallQueue } from './client-call-queue.ts'
+import { purgeTimeoutMs, strangerMsMax } from './client-limits.ts'
 
 export interface RemoteActorsOptions {
   /** The default credentials for calls, subscriptions and connections. */
@@ -63,8 +64,6 @@ type Headers = Record<string, string>
  * store the reply of a call that changes nothing.
  */
 const automaticKeyHeaders = { 'orbit-automatic-key': '1' }
-const strangerMsMax = 250
-const purgeTimeoutMs = 300_000
 
 /** Warns of the options that a call does not have, or refuses them if the client is strict. */
 type Check = (options: unknown, call: keyof typeof actorOptionNames) => void
@@ -104,8 +103,8 @@ export function actorsOf(client: Client, options: RemoteActorsOptions = {}): Act
 }
 
 class RemoteActors implements ActorsWithRuns {
-  readonly deadLetters: DeadLetters
-  readonly runs: RunFinder
+  declare readonly deadLetters: DeadLetters
+  declare readonly runs: RunFinder
   readonly #api: Api
   readonly #credentials: Credentials | undefined
   readonly #traffic: Traffic
@@ -140,7 +139,7 @@ class RemoteActors implements ActorsWithRuns {
     const sender = this.#senderOf(options)
     const { headers } = sender
     // A cancellation identifies the call by its idempotency key, so choose the key here if the call can be aborted.
-    if (signal !== undefined) headers['idempotency-key'] = idempotencyKey ?? randomKey()
+    if (signal !== undefined) headers['idempotency-key'] = idempotencyKey ?? randomId()
     if (idempotencyKey === undefined) headers['orbit-secret-key'] = '1'
     const call = {
       method: 'POST',
@@ -189,7 +188,7 @@ class RemoteActors implements ActorsWithRuns {
   subscribe(type: TypeArgument, id: string, options: SubscribeOptions<never> = {}): ActorSubscription<never> {
     this.#check(options, 'a stream of an actor')
     // By this secret, a server tells that a later request resumes the same subscription.
-    const marked = { ...options, connection: randomKey() }
+    const marked = { ...options, connection: randomId() }
     return this.#follow(pathOf(type, id), { method: 'GET', path: '/events', key: id }, marked)
   }
 
@@ -199,7 +198,7 @@ class RemoteActors implements ActorsWithRuns {
     options: SubscribeOptions<never> = {},
   ): ActorConnection<Type> {
     this.#check(options, 'a stream of an actor')
-    const sender = { credentials: options.credentials, connection: randomKey() }
+    const sender = { credentials: options.credentials, connection: randomId() }
     const call = { method: 'PUT', path: '/connection', key: id } as const
     const actor = this.get<PublicReference<Type>>(type, id, sender)
     return Object.assign(this.#follow(pathOf(type, id), call, { ...options, ...sender }), { actor })
@@ -325,7 +324,7 @@ class RemoteActors implements ActorsWithRuns {
 function callerOf(credentials: Credentials | undefined, { headers, obtainHeaders }: ApiCall): string {
   const text = headers?.['orbit-credentials'] ?? ''
   if (typeof credentials !== 'function') return text
-  if (!callerOfFunction.has(credentials)) callerOfFunction.set(credentials, obtainHeaders ? randomKey() : text)
+  if (!callerOfFunction.has(credentials)) callerOfFunction.set(credentials, obtainHeaders ? randomId() : text)
   return callerOfFunction.get(credentials)!
 }
 
@@ -387,8 +386,4 @@ function pathOf(type: TypeArgument, id: string, root = 'actors'): string {
 /** Validates arguments as the server does, and copies them so that the caller cannot change them between retries. */
 function bodyOf(args: readonly unknown[]): object {
   return packBytes({ args: decodeValue(encodeArguments(args)) })
-}
-
-function randomKey(): string {
-  return Array.from({ length: 4 }, () => realRandomUint32().toString(36)).join('-')
 }

@@ -6,14 +6,9 @@
  */
 
 import { portableClock as clock, type Timer } from '@orbitkv/runtime/portable'
+import { stallMs, windowMax, windowMin } from './client-limits.ts'
 
 type Send<Reply> = (headers: Readonly<Record<string, string>>) => Promise<Reply>
-
-/** A mailbox of the default size takes a full window. */
-const windowMax = 1000
-const windowMin = 8
-/** A full window widens after this long without a success, since its calls may be waiting for one behind them. */
-const stallMs = 250
 
 export interface QueuedCall {
   readonly number: number

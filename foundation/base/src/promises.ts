@@ -22,11 +22,14 @@ export async function forEachConcurrently<Item>(
   for (const result of ended) if (result.status === 'rejected') throw result.reason
 }
 
-/** Settles like `work`, or with what `onAbort` returns or throws if `signal` aborts first. It does not stop the work. */
+/**
+ * Settles like `work`, or with what `onAbort` returns or throws if `signal` aborts first. By default it then throws the
+ * signal's reason. It does not stop the work.
+ */
 export function raceAbort<Result>(
   work: Promise<Result>,
   signal: AbortSignal | undefined,
-  onAbort: () => Result,
+  onAbort: () => Result = () => signal?.throwIfAborted() as never,
 ): Promise<Result> {
   if (signal === undefined) return work
   return new Promise((resolve, reject) => {

@@ -3,7 +3,7 @@
 import type { Clock, TimerOptions } from './clock.ts'
 
 export type { Clock, Timer } from './clock.ts'
-export { realRandomUint32 } from './randomness.ts'
+export { randomId, realRandomUint32 } from './randomness.ts'
 
 // Prefer Node's own functions to the globals, which jsdom and fake timers replace. The mock timers of node:test also
 // replace the members of the module, so they are copied.

@@ -18,3 +18,8 @@ export const realRandomUint32: RandomUint32 = () => {
   left--
   return drawn[left]
 }
+
+/** 128 random bits, as letters, digits and hyphens. */
+export function randomId(): string {
+  return Array.from({ length: 4 }, () => realRandomUint32().toString(36)).join('-')
+}

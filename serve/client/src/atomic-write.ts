@@ -5,10 +5,11 @@
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
 import { ByteWriter, type PackedOperation, type PackedOutcome, type PackedWrite, writeOperation } from '@orbitkv/wire'
-import { batchWeightMax, revisionWeight, type Sending } from './batcher.ts'
+import type { Sending } from './batcher.ts'
 import { type Operation, toBytes, toLatin1 } from './encoding.ts'
 import { isUnsupported } from './errors.ts'
 import { hashOf } from './key-turns.ts'
+import { batchWeightMax, partWeight, revisionWeight } from './limits.ts'
 import { slotOfKey } from './nodes.ts'
 import type { Remote } from './reader.ts'
 import type { Bytes, WriteOptions } from './types.ts'
@@ -23,10 +24,11 @@ export interface AtomicWrite extends PackedWrite<Bytes> {
   readonly indexWeight?: number
 }
 
-type Headers = Readonly<Record<string, string | undefined>>
-
-/** The bytes that a condition or operation weighs apart from its keys and value. */
-export const partWeight = 32
+interface Names {
+  /** The name by which a later write can follow this one. */
+  readonly name?: string | undefined
+  readonly idempotencyKey?: string | undefined
+}
 
 /** Commits a batch or transaction, after this client's earlier writes of its keys. */
 export function writeAtomically(
@@ -54,9 +56,9 @@ export function writeAtomically(
   const isNamed = kind === 'batch' && transport.nodes.checksOrder && isOnOneShard(remote, write)
   const name = isNamed ? transport.uniqueName() : undefined
   // A batch that is sent again in its turn must keep its idempotency key.
-  const headers = { 'orbit-write': name, 'idempotency-key': transport.idempotencyKey(options) }
+  const idempotencyKey = transport.idempotencyKey(options)
   const send = (given: WriteOptions, after?: string[]): Promise<PackedOutcome> =>
-    sendAlone(remote, { ...write, after }, given, headers)
+    sendAlone(remote, { ...write, after }, given, { name, idempotencyKey })
   return turns.run(kind, hashes, send, options, timeoutMs, { name })
 }
 
@@ -92,12 +94,12 @@ export async function sendAlone(
   remote: Remote,
   write: AtomicWrite,
   options: WriteOptions,
-  given: Headers = { 'idempotency-key': remote.transport.idempotencyKey(options) },
+  { name, idempotencyKey = remote.transport.idempotencyKey(options) }: Names = {},
 ): Promise<PackedOutcome> {
   const { transport } = remote
   const { operations } = write
   if (operations.some(({ keyspace }) => keyspace !== undefined)) transport.requireUpgraded('a typed keyspace')
-  const headers = Object.fromEntries(Object.entries(given).filter(([, value]) => value)) as Record<string, string>
+  const headers = { ...(name && { 'orbit-write': name }), ...(idempotencyKey && { 'idempotency-key': idempotencyKey }) }
   const send = async (body: object): Promise<PackedOutcome> => ({
     ...(await transport.write<PackedOutcome>(
       { method: 'POST', path: '/v1/txn', key: operations[0]?.key, body, headers },

@@ -3,7 +3,7 @@
  * result yet.
  *
  * Invariant: once a write may have been executed, every retry of it is deduplicated in the same way. A packed request uses
- * the batch's lane and sequence number (see `Lanes` in batcher.ts). The JSON route, which every server version has, uses
+ * the batch's lane and sequence number (see batcher.ts). The JSON route, which every server version has, uses
  * the write's idempotency key.
  */
 
@@ -18,16 +18,16 @@ import {
   packedScanPath,
   packedWritePath,
   readResults,
-  requestHeadOf,
   sequenceHeader,
   writeOperation,
 } from '@orbitkv/wire'
 import type { Request, Response } from './channel.ts'
-import { alignedCopy, type NamedKeyspace } from './encoding.ts'
+import { bytesFrom, encodeQuery, type NamedKeyspace } from './encoding.ts'
 import { clientErrors, type ErrorBody, isUnsupported, ServerError } from './errors.ts'
+import { pausedMin } from './limits.ts'
 import { type Attempt, mayHaveRun, retry, wasNotRun } from './retry.ts'
 import { isStrong, type Transport } from './transport.ts'
-import type { ApiCall, Bytes, Query } from './types.ts'
+import type { Bytes, Query } from './types.ts'
 
 export interface BatchOptions {
   /** A `first get` takes the snapshot of a transaction, and so waits for the writes in progress. */
@@ -58,12 +58,8 @@ export interface Caller {
   timer?: Timer
 }
 
-/** The first half of this many callers or more can send their next calls before the others resume. */
-const pausedMin = 16
-const paths = { get: packedReadPath, 'first get': packedReadPath, scan: packedScanPath, write: packedWritePath }
-
 export class Batch {
-  options: BatchOptions
+  declare options: BatchOptions
   /** The lane and sequence number by which the server recognizes a retry of packed writes. */
   sequence: string | undefined
   readonly #transport: Transport
@@ -213,30 +209,29 @@ export class Batch {
   #packedRequest(body: Uint8Array, ifCached: boolean): Request {
     const { kind, query, keyspace, traceparent } = this.options
     const after = this.#after
+    const { sequence } = this
+    const { timeout, idempotencyTtl } = query
+    const path = kind === 'write' ? packedWritePath : kind === 'scan' ? packedScanPath : packedReadPath
+    const headers: Request['headers'] = sequence === undefined ? {} : { [sequenceHeader]: sequence }
     if (isStrong(query) && (keyspace ?? after ?? traceparent ?? query.snapshot ?? query.ack) === undefined) {
       const read = kind === 'scan' ? kind : 'read'
       const operations: OperationsHead = {
         kind: kind === 'write' ? kind : ifCached ? `cached-${read}` : read,
-        timeout: Number(query.timeout),
-        idempotencyTtl: Number(query.idempotencyTtl ?? 0),
-        sequence: this.sequence ?? '',
+        timeout: Number(timeout),
+        idempotencyTtl: Number(idempotencyTtl ?? 0),
+        sequence: sequence ?? '',
       }
-      const [method, url, headers] = requestHeadOf(operations)
-      return { method, url, headers, body, operations }
+      const url = path + encodeQuery({ timeout, idempotencyTtl, ifCached: ifCached || undefined })
+      return { method: 'POST', url, headers, body, operations }
     }
-    const call: ApiCall = {
-      method: 'POST',
-      path: paths[kind],
-      query: {
-        ...query,
-        after,
-        ifCached: ifCached || undefined,
-        keyspace: keyspace?.name,
-        keyCodec: keyspace?.keyCodec,
-      },
-      headers: this.sequence === undefined ? {} : { [sequenceHeader]: this.sequence },
+    const all = {
+      ...query,
+      after,
+      ifCached: ifCached || undefined,
+      keyspace: keyspace?.name,
+      keyCodec: keyspace?.keyCodec,
     }
-    return { ...this.#transport.toRequest(call, traceparent), body }
+    return { ...this.#transport.toRequest({ method: 'POST', path, query: all, headers }, traceparent), body }
   }
 
   async #sendJson(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
@@ -279,7 +274,7 @@ export class Batch {
 }
 
 function resultsIn({ body }: Response): PackedResult[] {
-  return readResults(body, alignedCopy)
+  return readResults(body, bytesFrom)
 }
 
 function errorIn(result: PackedResult): ErrorBody | undefined {

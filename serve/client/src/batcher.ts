@@ -5,21 +5,17 @@
  * a follower: a batch that follows the earlier write's turn (key-turns.ts). The writes of a follower may differ in their timeouts.
  */
 
-import { KiB } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { type PackedOperation, packedOperationsMax } from '@orbitkv/wire'
 import { Batch, type BatchOptions, type Caller } from './batch.ts'
 import { checkBytes, checkOptions } from './encoding.ts'
 import { isUnsupported } from './errors.ts'
 import { hashOf, type KeyTurns, Turn } from './key-turns.ts'
+import { batchWeightMax } from './limits.ts'
 import { slotOfKey } from './nodes.ts'
 import type { Transport } from './transport.ts'
 import type { Bytes, ReadOptions, WriteOptions } from './types.ts'
 
-/** The limit on the weights in a batch. A heavier operation is sent alone, so that its rejection affects no other operation. */
-export const batchWeightMax: number = 256 * KiB
-/** A shard records the results of a batch again with each revision that it takes, so only 64 of its writes may need their own. */
-export const revisionWeight: number = 4 * KiB
 const nothing = {}
 
 /** How an operation is sent. */
@@ -47,33 +43,15 @@ interface Group {
   sharedOptions?: string
 }
 
-/**
- * Allocates lanes and sequence numbers, by which the server recognizes a retried batch of writes. A lane is an id that
- * only one batch uses at a time. Lanes are reused, because the server stores a record for each.
- */
-class Lanes {
-  readonly #free: number[] = []
-  #count = 0
-  #sequence = 0
-
-  take(): { lane: number; sequence: number } {
-    return { lane: this.#free.pop() ?? this.#count++, sequence: ++this.#sequence }
-  }
-
-  release(lane: number): void {
-    this.#free.push(lane)
-  }
-}
-
 interface Followed extends Turn {
   /** The batches that follow this turn, by their slot range and options. */
   followers?: Record<string, BatchTurn>
 }
 
 class BatchTurn extends Turn {
-  readonly batch: Batch
-  readonly group: Group
-  readonly isFollower: boolean
+  declare readonly batch: Batch
+  declare readonly group: Group
+  declare readonly isFollower: boolean
   /** The weights of its operations. It is infinite once the batch has been sent. */
   weight = 0
 
@@ -82,26 +60,6 @@ class BatchTurn extends Turn {
     this.batch = batch
     this.group = group
     this.isFollower = last !== undefined
-  }
-
-  async start(transport: Transport, lanes: Lanes): Promise<void> {
-    const { batch } = this
-    const { kind, hasKeys } = batch.options
-    const taken = kind === 'write' && !hasKeys && transport.retriesWrites ? lanes.take() : undefined
-    const mayBeEarly = !hasKeys && transport.nodes.checksOrder
-    batch.sequence = taken && `${transport.id}.${taken.lane}.${taken.sequence}`
-    if (mayBeEarly) this.name = batch.sequence
-    try {
-      await this.run(mayBeEarly, (after) => {
-        this.weight = Infinity
-        return batch.send((hasReply) => this.end(hasReply), after?.[0])
-      })
-    } catch (error) {
-      if (isUnsupported(error)) await batch.sendUnpacked().catch((other) => batch.fail(other))
-      else batch.fail(error)
-      this.end(isUnsupported(error))
-    }
-    if (taken !== undefined) lanes.release(taken.lane)
   }
 
   hasRoom(weight: number): boolean {
@@ -119,7 +77,10 @@ function sharedOptionsOf(group: Group): string {
 export class Batcher {
   readonly #transport: Transport
   readonly #turns: KeyTurns
-  readonly #lanes = new Lanes()
+  /** A lane is an id that only one batch uses at a time. Lanes are reused, because the server stores a record for each. */
+  readonly #freeLanes: number[] = []
+  #laneCount = 0
+  #sequence = 0
   readonly #groups = new Map<string, Group>()
   #unsent = new Set<BatchTurn>()
   /** The size of the last write batch. The next one preallocates this much, so that its buffer seldom has to grow. */
@@ -210,7 +171,7 @@ export class Batcher {
     const open = last === undefined ? batches[range] : last.followers?.[range + sharedOptionsOf(group)]
     if (!isFirst && open?.hasRoom(weight)) return open
     // A full request of scans leaves at once, so that the server reads it while this client decodes other pages.
-    if (open && options.kind === 'scan' && this.#unsent.delete(open)) void open.start(this.#transport, this.#lanes)
+    if (open && options.kind === 'scan' && this.#unsent.delete(open)) void this.#start(open)
     const expectedBytes = options.kind === 'write' && last === undefined ? this.#lastWriteBytes : 0
     const turn = new BatchTurn(new Batch(this.#transport, options, slot, expectedBytes), group, this.#turns, last)
     if (last === undefined) batches[range] = turn
@@ -229,7 +190,30 @@ export class Batcher {
     for (const turn of turns) {
       const { options, bytes } = turn.batch
       if (options.kind === 'write' && !turn.isFollower) this.#lastWriteBytes = Math.min(bytes, batchWeightMax)
-      void turn.start(this.#transport, this.#lanes)
+      void this.#start(turn)
     }
+  }
+
+  async #start(turn: BatchTurn): Promise<void> {
+    const { id, nodes, retriesWrites } = this.#transport
+    const { batch } = turn
+    const { kind, hasKeys } = batch.options
+    // By its lane and sequence number, the server recognizes a retried batch of writes.
+    const lane =
+      kind === 'write' && !hasKeys && retriesWrites ? (this.#freeLanes.pop() ?? this.#laneCount++) : undefined
+    const mayBeEarly = !hasKeys && nodes.checksOrder
+    if (lane !== undefined) batch.sequence = `${id}.${lane}.${++this.#sequence}`
+    if (mayBeEarly) turn.name = batch.sequence
+    try {
+      await turn.run(mayBeEarly, (after) => {
+        turn.weight = Infinity
+        return batch.send((hasReply) => turn.end(hasReply), after?.[0])
+      })
+    } catch (error) {
+      if (isUnsupported(error)) await batch.sendUnpacked().catch((other) => batch.fail(other))
+      else batch.fail(error)
+      turn.end(isUnsupported(error))
+    }
+    if (lane !== undefined) this.#freeLanes.push(lane)
   }
 }

@@ -2,7 +2,7 @@
 
 import { warnOnce } from '@orbitkv/base'
 import { portableClock } from '@orbitkv/runtime/portable'
-import { argumentErrors, type KeyspaceDefinition, RetryQueues } from '@orbitkv/store/typed-codec'
+import { argumentErrors, type KeyspaceDefinition, RetryQueues } from '@orbitkv/store/typed-rules'
 import { AtomicBatch } from './atomic-batch.ts'
 import { Batcher } from './batcher.ts'
 import { checkNames, refuseOption } from './encoding.ts'
@@ -109,10 +109,10 @@ async function loadQueries(): Promise<typeof Queries> {
 }
 
 class RemoteClient extends RemoteWriter implements ClientDatabase {
-  readonly isStrict: boolean
-  readonly api: Api
-  readonly leases: Leases
-  readonly tokens: Tokens
+  declare readonly isStrict: boolean
+  declare readonly api: Api
+  declare readonly leases: Leases
+  declare readonly tokens: Tokens
 
   constructor(transport: Transport) {
     const turns = new KeyTurns()

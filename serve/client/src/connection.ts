@@ -6,7 +6,7 @@
  * the call is slow.
  */
 
-import { KiB, messageOf } from '@orbitkv/base'
+import { messageOf } from '@orbitkv/base'
 import { decodeText } from '@orbitkv/bytes/portable'
 import { portableClock as clock, type Timer } from '@orbitkv/runtime/portable'
 import {
@@ -16,7 +16,6 @@ import {
   type EventHead,
   type Frame,
   type FrameType,
-  frameTypes,
   initialCreditBytes,
   type ReplyHead,
   readServerFrame,
@@ -24,16 +23,12 @@ import {
   takesOperations,
   writeFrame,
 } from '@orbitkv/wire'
+import * as frameTypes from '@orbitkv/wire/frame-types'
 import { type Channel, errorOf, type Request, type Response, type StreamEvent } from './channel.ts'
 import { clientErrors } from './errors.ts'
+import { messageBytes, spareBytesMax, ticksPerTimeout } from './limits.ts'
 import type { Platform, Socket, SocketOptions } from './platform.ts'
 import type { Attempt } from './retry.ts'
-
-/** Time is counted in ticks, so that a pause of this process is not mistaken for a silent node. */
-const ticksPerTimeout = 4
-/** Frames are combined into one WebSocket message until it reaches this size. */
-const messageBytes = 32 * KiB
-const spareBytesMax = 512 * KiB
 
 /** A writer whose bytes have been sent, for reuse by whichever connection sends next. */
 let spareOutput: ByteWriter | undefined
@@ -46,10 +41,10 @@ interface Exchange {
 }
 
 export class Connection implements Channel {
-  readonly authorization: string | undefined
+  declare readonly authorization: string | undefined
   readonly hasPings = true
   /** Resolves to false if the connection closes before it opens. */
-  readonly opened: Promise<boolean>
+  declare readonly opened: Promise<boolean>
   /** `refused`: the node no longer accepts the credentials, and closes the connection after the calls in progress. */
   state: 'opening' | 'open' | 'refused' | 'closed' = 'opening'
   readonly #origin: string
@@ -155,7 +150,7 @@ export class Connection implements Channel {
     if (this.state !== 'opening') return
     this.#protocol = protocol
     this.state = 'open'
-    this.#noteAlive()
+    this.#heardTick = this.#tick
     this.#socket?.hold(false)
     this.#setOpened(true)
   }
@@ -167,7 +162,7 @@ export class Connection implements Channel {
     while (this.#exchanges.has(this.#lastId))
     if (this.#exchanges.size === 0) {
       this.#socket?.hold(true)
-      if (this.#timer === undefined) this.#noteAlive()
+      if (this.#timer === undefined) this.#heardTick = this.#tick
       this.#scheduleTick()
     }
     this.#exchanges.set(this.#lastId, exchange)
@@ -213,7 +208,7 @@ export class Connection implements Channel {
   }
 
   #receive(message: Uint8Array): void {
-    this.#noteAlive()
+    this.#heardTick = this.#tick
     try {
       for (const reader = new ByteReader(message); !reader.isAtEnd; ) this.#assemble(readServerFrame(reader))
     } catch (error) {
@@ -234,7 +229,7 @@ export class Connection implements Channel {
     else if (type === frameTypes.reply) {
       const [status, headers] = head as ReplyHead
       const response = { status, session: headers['orbit-session'], body }
-      if (status === 401) this.#noteRefused()
+      if (status === 401 && this.state === 'open') this.state = 'refused'
       if (status < 300) this.#take(id)?.resolve(response)
       else this.#take(id)?.reject(errorOf(this.#origin, response))
     } else if (type === frameTypes.event) {
@@ -247,14 +242,6 @@ export class Connection implements Channel {
       const error = clientErrors.connection_lost({ url: this.#origin, reason: 'the node is not ready' })
       for (const overdue of this.#overdueCalls()) this.#cancel(overdue, error)
     }
-  }
-
-  #noteRefused(): void {
-    if (this.state === 'open') this.state = 'refused'
-  }
-
-  #noteAlive(): void {
-    this.#heardTick = this.#tick
   }
 
   #overdueCalls(): number[] {

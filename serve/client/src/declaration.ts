@@ -1,29 +1,21 @@
 /** What a client has declared of one typed keyspace. The code that uses its indexes is loaded on first use. */
 
 import { hasCode } from '@orbitkv/base'
-import { checkValueCodec, type KeyspaceDefinition } from '@orbitkv/store/typed-codec'
+import { checkValueCodec, type KeyspaceDefinition } from '@orbitkv/store/typed-rules'
 import type { NamedKeyspace } from './encoding.ts'
 import { clientErrors } from './errors.ts'
+import { describeMsMax } from './limits.ts'
 import type { Description } from './queries/remote-indexes.ts'
 import type { Remote } from './reader.ts'
 import type { ReadOptions } from './types.ts'
 
-/** No call waits for the comparison of codecs, but `close` does. */
-const describeMsMax = 1000
-
 export class Declaration {
-  readonly remote: Remote
-  readonly keyspace: NamedKeyspace
+  declare readonly remote: Remote
+  declare readonly keyspace: NamedKeyspace
   /** For each index, the keyspace definition that declared it last. */
   readonly indexes: Map<string, KeyspaceDefinition<unknown, unknown, string>> = new Map()
-  /** The running rebuild of each unique index that this client takes part in, by the index's name. */
-  readonly rebuilds: Map<string, Promise<void>> = new Map()
-  /** The ids of the indexes that the server has recorded with another source text. Their entries may be stale. */
-  readonly unconfirmed: Set<string> = new Set()
   /** The value codecs that were compared with the stored one, and whether each has written. */
   readonly #codecs = new Map<string, boolean>()
-  /** The names of the entries of those indexes that counts have found to match their records. */
-  readonly matched: Set<string> = new Set()
 
   constructor(remote: Remote, keyspace: NamedKeyspace) {
     this.remote = remote

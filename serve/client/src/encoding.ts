@@ -1,10 +1,11 @@
 /** Validates arguments, and converts values to and from the JSON and URL encodings of the HTTP API. */
 
 import { isBytes } from '@orbitkv/base'
-import { encodeText, fromLatin1, toBase64, toLatin1 } from '@orbitkv/bytes/portable'
-import { checkOptionNames, type KeepExpiryOption, keepsExpiry, optionNames } from '@orbitkv/store/typed-codec'
+import { encodeText, fromBase64, fromLatin1, toBase64, toLatin1 } from '@orbitkv/bytes/portable'
+import { checkOptionNames, type KeepExpiryOption, keepsExpiry, optionNames } from '@orbitkv/store/typed-rules'
 import type { PackedOperation } from '@orbitkv/wire'
 import { clientErrors } from './errors.ts'
+import { ttlMsMax } from './limits.ts'
 import type { Bytes, CallOptions, Entry, ExpiryOptions, Query, ReadBytes } from './types.ts'
 
 export { fromLatin1, toBase64, toLatin1 }
@@ -35,8 +36,6 @@ export interface Operation extends PackedOperation<Bytes> {
   /** Set if a condition of the write fixes that record, so that its index entries need no read. */
   readonly replaced?: Replaced | undefined
 }
-
-const ttlMsMax = 100 * 365 * 86_400_000
 
 export function checkInteger(
   name: string,
@@ -119,28 +118,21 @@ export function toBytes(bytes: Bytes, name: string): Uint8Array {
 
 function copyOf(bytes: Bytes, name: string): Bytes {
   checkBytes(bytes, name)
-  return typeof bytes === 'string' ? bytes : alignedCopy(bytes)
-}
-
-/** The bytes of a key or value, in memory of their own. */
-export function bytesFrom(bytes: Bytes = ''): ReadBytes {
-  return typeof bytes === 'string' ? decodeBytes(bytes) : alignedCopy(bytes)
-}
-
-export function decodeBytes(json: JsonBytes = ''): ReadBytes {
-  const isText = typeof json === 'string'
-  const buffer = isText ? globalThis.Buffer?.from(json) : globalThis.Buffer?.from(json.base64, 'base64')
-  if (buffer !== undefined) return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
-  return isText ? (encodeText(json) as ReadBytes) : fromLatin1(atob(json.base64))
+  return typeof bytes === 'string' ? bytes : bytesFrom(bytes)
 }
 
 /**
- * Copies a value out of a reply, so that keeping it does not keep the reply, and so that a typed array can view it. The
- * copy starts at a multiple of 8. Node takes a small one from its pool, which is much faster than a new buffer.
+ * The bytes of a key or value, in memory of their own, so that keeping them does not keep a reply. They start at a multiple of
+ * 8, so that a typed array can view them. Node takes a small copy from its pool, which is much faster than a new buffer.
  */
-export function alignedCopy(bytes: Uint8Array): ReadBytes {
+export function bytesFrom(bytes: Bytes = ''): ReadBytes {
   const buffer = globalThis.Buffer?.from(bytes)
-  return buffer === undefined ? new Uint8Array(bytes) : new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
+  if (buffer !== undefined) return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
+  return typeof bytes === 'string' ? (encodeText(bytes) as ReadBytes) : new Uint8Array(bytes)
+}
+
+export function decodeBytes(json: JsonBytes = ''): ReadBytes {
+  return typeof json === 'string' ? bytesFrom(json) : (fromBase64(json.base64) as ReadBytes)
 }
 
 /** Validates expiry options on the client, because the server rejects a whole batch if one operation is malformed. */

@@ -29,19 +29,14 @@ export interface ErrorBody {
 
 /** An error that the server reported, with the server's code and HTTP status. */
 export class ServerError extends OrbitError {
-  readonly status: number
-  override readonly details: ErrorDetails
+  declare readonly status: number
+  declare readonly details: ErrorDetails
 
   constructor({ status, code, message, retry, details }: ErrorBody) {
     super(code, { retry, text: '{message}' }, { message })
     this.status = status
     this.details = details
   }
-}
-
-/** Gives an error that the client has found the form in which the server would report it. */
-export function asServerError(status: number, { code, message, retry, details }: OrbitError): ServerError {
-  return new ServerError({ status, code, message, retry, details })
 }
 
 /**

@@ -21,8 +21,8 @@ export type {
   KeyspaceWatch,
   TypedPage,
   WithEntries,
-} from '@orbitkv/store/typed-codec'
-export { deleteRecord, withEntries } from '@orbitkv/store/typed-codec'
+} from '@orbitkv/store/typed-rules'
+export { deleteRecord, withEntries } from '@orbitkv/store/typed-rules'
 export { asDatabase, type Connect, type CreateClient } from './client.ts'
 export { encodePathSegment } from './encoding.ts'
 export { clientErrors, ServerError } from './errors.ts'

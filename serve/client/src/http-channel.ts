@@ -7,19 +7,21 @@ import { messageOf } from '@orbitkv/base'
 import { ByteWriter } from '@orbitkv/wire'
 import { type Channel, errorOf, type Request, type Response, type StreamEvent } from './channel.ts'
 import { clientErrors } from './errors.ts'
+import { eventParser } from './event-stream.ts'
+import { heartbeatMsMax } from './limits.ts'
 import type { LinkOptions } from './link.ts'
 import type { HttpLimits, HttpResponse } from './platform.ts'
-import type { HttpStreams } from './queries/http-streams.ts'
 import type { Attempt } from './retry.ts'
+import { SharedStreams } from './shared-streams.ts'
 
-type Options = Pick<LinkOptions, 'http' | 'attemptMs' | 'loadQueries'>
+type Options = Pick<LinkOptions, 'http' | 'attemptMs'>
 
 export class HttpChannel implements Channel {
-  readonly authorization: string | undefined
+  declare readonly authorization: string | undefined
   readonly hasPings = false
   readonly #options: Options
   readonly #origin: string
-  #streams: HttpStreams | undefined
+  readonly #shared = new SharedStreams((request, signal) => this.#events(request, signal))
 
   constructor(origin: string, authorization: string | undefined, options: Options) {
     this.authorization = authorization
@@ -31,10 +33,18 @@ export class HttpChannel implements Channel {
     return this.#readWhole(await this.#open(request, { silenceMs: this.#options.attemptMs, deadlineMs }))
   }
 
-  async *stream(request: Request, attempt: Attempt, signal: AbortSignal): AsyncIterable<StreamEvent> {
-    const { httpStreams } = await this.#options.loadQueries()
-    this.#streams ??= httpStreams((...call) => this.#open(...call), this.#options.attemptMs)
-    yield* this.#streams(request, attempt, signal)
+  stream(request: Request, { deadlineMs }: Attempt, signal: AbortSignal): AsyncIterable<StreamEvent> {
+    return this.#shared.takes(request)
+      ? this.#shared.stream(request, signal)
+      : this.#events(request, signal, deadlineMs)
+  }
+
+  async *#events(request: Request, signal: AbortSignal, deadlineMs = Infinity): AsyncGenerator<StreamEvent> {
+    const silenceMs = heartbeatMsMax + this.#options.attemptMs
+    const { chunks } = await this.#open(request, { silenceMs, deadlineMs, stream: signal })
+    const parse = eventParser()
+    const decoder = new (globalThis.TextDecoder ?? process.getBuiltinModule('node:util').TextDecoder)()
+    for await (const chunk of chunks) yield* parse(decoder.decode(chunk, { stream: true }))
   }
 
   async #open(request: Request, limits: HttpLimits): Promise<HttpResponse> {

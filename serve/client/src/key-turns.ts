@@ -26,8 +26,10 @@ import type { Bytes, CallOptions } from './types.ts'
  */
 export type WriteKind = 'shared' | 'batch' | 'indexed' | 'merge' | 'commit'
 
-/** A turn is waiting again if the shard refuses its early request. */
-const states = { waiting: 0, sent: 1, ended: 2 } as const
+/** The states of a turn, in their order. A turn is waiting again if the shard refuses its early request. */
+const waiting = 0
+const sent = 1
+const ended = 2
 
 /** The turns that follow each other. A turn that follows several joins their queues. */
 interface Queue {
@@ -37,7 +39,7 @@ interface Queue {
 }
 
 export class Turn {
-  readonly kind: WriteKind
+  declare readonly kind: WriteKind
   /** The hashes of the keys that it writes. */
   readonly hashes: number[] = []
   /** The name that its request has given to the shard. */
@@ -46,7 +48,7 @@ export class Turn {
   readonly #turns: KeyTurns
   #earlier: readonly Turn[]
   #queue: Queue
-  #state: number = states.waiting
+  #state: number = waiting
   #waiters: (() => void)[] | undefined
 
   constructor(turns: KeyTurns, kind: WriteKind, earlier: readonly Turn[]) {
@@ -74,16 +76,16 @@ export class Turn {
   async #runLater<Result>(mayBeEarly: boolean, send: (after?: string[]) => Promise<Result>): Promise<Result> {
     const earlier = this.#earlier
     if (mayBeEarly) {
-      await Turn.reach(earlier, states.sent)
+      await Turn.reach(earlier, sent)
       const after = earlier.flatMap(({ name }) => name ?? [])
       try {
         if (after.length === earlier.length) return await this.#send(send, after)
       } catch (error) {
         if (!hasCode(error, 'kv.condition_failed') && !isUnsupported(error)) throw error
-        if (this.#state === states.sent) this.#state = states.waiting
+        if (this.#state === sent) this.#state = waiting
       }
     }
-    await Turn.reach(earlier, states.ended)
+    await Turn.reach(earlier, ended)
     // The callers of the earlier writes may write again at once, and can then still join this request.
     if (this.kind === 'shared') await new Promise<void>(clock.defer)
     return this.#send(send)
@@ -110,13 +112,13 @@ export class Turn {
   /** Says that its writes have ended. One that has failed or was aborted must not let the next one start early. */
   end(hasSucceeded: boolean): void {
     if (hasSucceeded) this.#joinedQueue().movedMs = clock.monotonic()
-    if (this.#earlier.some((turn) => turn.#state !== states.ended))
-      return void Turn.reach(this.#earlier, states.ended).then(() => this.end(false))
+    if (this.#earlier.some((turn) => turn.#state !== ended))
+      return void Turn.reach(this.#earlier, ended).then(() => this.end(false))
     const { last, unsent } = this.#turns
     unsent.delete(this)
     for (const hash of this.hashes) if (last.get(hash) === this) last.delete(hash)
     this.#earlier = []
-    this.#advance(states.ended)
+    this.#advance(ended)
   }
 
   static async reach(turns: readonly Turn[], state: number): Promise<void> {
@@ -132,7 +134,7 @@ export class Turn {
 
   #send<Result>(send: (after?: string[]) => Promise<Result>, after?: string[]): Promise<Result> {
     const result = send(after)
-    this.#advance(states.sent)
+    this.#advance(sent)
     return result
   }
 
@@ -201,7 +203,7 @@ export class KeyTurns {
           written.then(resolve, reject)
         })
       }
-      const result = await (signal ? raceAbort(written, signal, () => signal.throwIfAborted() as never) : written)
+      const result = await raceAbort(written, signal ?? undefined)
       hasSucceeded = true
       return result
     } finally {
@@ -216,7 +218,7 @@ export class KeyTurns {
     if (this.unsent.size === 0) return undefined
     return new Promise((resolve) => {
       const timer = clock.after(waitMsMax, resolve, awaited)
-      void Turn.reach([...this.unsent], states.ended).then(() => {
+      void Turn.reach([...this.unsent], ended).then(() => {
         timer.cancel()
         resolve()
       })

@@ -14,7 +14,7 @@ import type {
   Listing,
   TypedEntry,
   TypedRange,
-} from '@orbitkv/store/typed-codec'
+} from '@orbitkv/store/typed-rules'
 import type {
   BatchBuilder,
   CallOptions,

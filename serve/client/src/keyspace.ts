@@ -17,13 +17,12 @@ import {
   sumOf,
   type TypedPage,
   validated,
-} from '@orbitkv/store/typed-codec'
+} from '@orbitkv/store/typed-rules'
 import type { PackedOutcome } from '@orbitkv/wire'
 import { AtomicBatch } from './atomic-batch.ts'
-import { revisionWeight } from './batcher.ts'
 import { Declaration } from './declaration.ts'
 import {
-  alignedCopy,
+  bytesFrom,
   checkExpiry,
   checkInteger,
   checkNames,
@@ -49,10 +48,10 @@ import type {
   TypedRange,
   TypedWatchOptions,
 } from './keyspace-types.ts'
+import { revisionWeight } from './limits.ts'
 import type { IndexReader, LoadQueries } from './queries/index.ts'
 import type { Merged, QueuedMerge } from './queries/merges.ts'
-import type { RemoteReader } from './reader.ts'
-import { type Remote, RemoteSnapshot } from './reader.ts'
+import { Reads, type Remote, type RemoteReader, RemoteSnapshot } from './reader.ts'
 import { RemoteTransaction } from './transaction.ts'
 import type {
   BatchBuilder,
@@ -72,15 +71,19 @@ import { checkDelete, checkPut, RemoteWriter } from './writer.ts'
 
 type Change<Value> = (value: Value | undefined) => Value | undefined
 
-export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
-  readonly name: string
-  readonly declaration: Declaration
-  readonly codecs: KeyspaceOptions<Key, Value>
-  readonly raw: RemoteReader | RemoteTransaction
-  readonly isStrict: boolean
-  protected readonly loadQueries: LoadQueries
+export class TypedReader<Key, Value>
+  extends Reads<Key, Value, TypedRange<Key> & ReadOptions, TypedEntry<Key, Value>>
+  implements KeyspaceReader<Key, Value>
+{
+  declare readonly name: string
+  declare readonly declaration: Declaration
+  declare readonly codecs: KeyspaceOptions<Key, Value>
+  declare readonly raw: RemoteReader | RemoteTransaction
+  declare readonly isStrict: boolean
+  declare protected readonly loadQueries: LoadQueries
 
   constructor(declaration: Declaration, codecs: KeyspaceOptions<Key, Value>, raw: RemoteReader | RemoteTransaction) {
+    super()
     this.name = declaration.keyspace.name
     this.declaration = declaration
     this.codecs = codecs
@@ -117,11 +120,6 @@ export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
     return entry && { ...entry, ...this.decodeEntry(entry) }
   }
 
-  async getMany(keys: readonly Key[], options?: ReadOptions): Promise<(Value | undefined)[]> {
-    if (!Array.isArray(keys)) throw clientErrors.bad_argument({ name: 'keys', expected: 'an array' })
-    return Promise.all(keys.map((key) => this.get(key, options)))
-  }
-
   async has(key: Key, options?: ReadOptions): Promise<boolean> {
     return this.raw.has(this.codecs.key.encode(key), options)
   }
@@ -129,11 +127,6 @@ export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
   async *range(options: TypedRange<Key> & ReadOptions = {}): AsyncIterable<TypedEntry<Key, Value>> {
     for await (const entry of this.raw.range(this.encodeRange(options))) yield this.decodeEntry(entry)
   }
-
-  readonly getAsync: KeyspaceReader<Key, Value>['get'] = (key, options) => this.get(key, options)
-  readonly getManyAsync: KeyspaceReader<Key, Value>['getMany'] = (keys, options) => this.getMany(keys, options)
-  readonly hasAsync: KeyspaceReader<Key, Value>['has'] = (key, options) => this.has(key, options)
-  readonly rangeAsync: KeyspaceReader<Key, Value>['range'] = (options) => this.range(options)
 
   async count(options?: TypedRange<Key> & ReadOptions): Promise<number> {
     return (await this.loadQueries()).count(this, options)
@@ -332,7 +325,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     checkInteger('lease', options.lease, 0)
     refuseOption(options, 'idempotencyKey', 'each attempt of a merge is a different write')
     checkNames(options, 'merge', this.isStrict)
-    const bytes = alignedCopy(toBytes(this.codecs.key.encode(key), 'key'))
+    const bytes = bytesFrom(toBytes(this.codecs.key.encode(key), 'key'))
     this.#remote.transport.requireUpgraded('a typed keyspace')
     return { handle: this, key, bytes, change, options } as QueuedMerge
   }

@@ -3,28 +3,24 @@
  * never accept a WebSocket.
  */
 
-import { backoffMs, second } from '@orbitkv/base'
+import { backoffMs } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import type { Channel } from './channel.ts'
 import { Connection } from './connection.ts'
 import { HttpChannel } from './http-channel.ts'
+import { upgradeDelayMsMax, upgradeDelayMsMin } from './limits.ts'
 import type { HttpStack, Platform } from './platform.ts'
-import type { LoadQueries } from './queries/index.ts'
 import type { ConnectOptions } from './types.ts'
-
-const upgradeDelayMsMin = 100
-const upgradeDelayMsMax = 10 * second
 
 export interface LinkOptions extends Pick<ConnectOptions, 'tls' | 'transport'> {
   readonly platform: Platform
   readonly http: HttpStack
   readonly attemptMs: number
-  readonly loadQueries: LoadQueries
 }
 
 export class Link {
   /** The node's URL without a trailing slash. Behind a proxy it may have a path. */
-  readonly origin: string
+  declare readonly origin: string
   readonly #options: LinkOptions
   /** The WebSocket connections, oldest first. Older ones may still be finishing calls. */
   #connections: Connection[] = []

@@ -6,36 +6,33 @@
 import type { AgentOptions } from 'node:https'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { clientErrors } from './errors.ts'
+import { idleMsMax } from './limits.ts'
 import type { Dialer, HttpStack } from './platform.ts'
 import type { ConnectOptions } from './types.ts'
-
-/** The idle timeout of a pooled connection. It is below the server's 30 s, so that the client closes first. */
-const idleMsMax = 20_000
 
 export function nodeHttp({ tls, connections = 16 }: ConnectOptions, dialer?: Dialer): HttpStack {
   if (globalThis.process?.getBuiltinModule === undefined)
     throw clientErrors.unsupported({ what: 'the option tls', needs: 'Node' })
-  const [plain, secure] = [process.getBuiltinModule('node:http'), process.getBuiltinModule('node:https')].map(
-    (module) => ({
-      module,
-      pool: new module.Agent({
-        ...(tls as AgentOptions),
-        keepAlive: true,
-        maxSockets: connections,
-        timeout: idleMsMax,
-      }),
-      streams: new module.Agent({ ...(tls as AgentOptions) }),
-    }),
-  )
-  for (const agent of [plain.pool, plain.streams]) Object.assign(agent, dialer)
+  const modules = [process.getBuiltinModule('node:http'), process.getBuiltinModule('node:https')]
+  const agentsWith = (options?: AgentOptions) =>
+    modules.map(({ Agent }) => Object.assign(new Agent({ ...(tls as AgentOptions), ...options }), dialer))
+  const pooled = agentsWith({ keepAlive: true, maxSockets: connections, timeout: idleMsMax })
+  const ofStreams = agentsWith()
   return {
     open: (url, { method, url: route, headers, body }, { silenceMs, deadlineMs, stream }) =>
       new Promise((resolve, reject) => {
         const isSecure = url.startsWith('https:')
-        const { module, pool, streams } = isSecure ? secure : plain
+        const scheme = Number(isSecure)
         const path = new URL(url).pathname.replace(/\/$/, '') + route
-        const agent = stream === undefined ? pool : streams
-        const request = module.request(url, { method, path, headers, agent, timeout: silenceMs, signal: stream })
+        const agent = (stream === undefined ? pooled : ofStreams)[scheme]
+        const request = modules[scheme].request(url, {
+          method,
+          path,
+          headers,
+          agent,
+          timeout: silenceMs,
+          signal: stream,
+        })
         let isConnected = false
         request.on('socket', (socket) => {
           isConnected = !socket.connecting
@@ -57,7 +54,7 @@ export function nodeHttp({ tls, connections = 16 }: ConnectOptions, dialer?: Dia
         })
       }),
     close() {
-      for (const { pool, streams } of [plain, secure]) for (const agent of [pool, streams]) agent.destroy()
+      for (const agent of [...pooled, ...ofStreams]) agent.destroy()
     },
   }
 }

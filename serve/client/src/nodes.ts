@@ -36,7 +36,7 @@ export function slotOfKey(key: Bytes): number {
 }
 
 export class Nodes {
-  home: Link
+  declare home: Link
   readonly #seeds: readonly string[]
   readonly #options: LinkOptions
   readonly #probe: (link: Link) => Promise<ClusterReply>

@@ -30,7 +30,7 @@ export function platformOf(directory: string): Platform {
 export async function connectToOwner(directory: string): Promise<OwnerConnection> {
   const platform = platformOf(directory)
   const socket = new Connection(platform, ownerUrl, { authorization: undefined, tls: undefined }, silenceMsMax)
-  const options = { http: platform.http({}), attemptMs: silenceMsMax, loadQueries: () => import('./queries/index.ts') }
+  const options = { http: platform.http({}), attemptMs: silenceMsMax }
   const http = new HttpChannel(ownerUrl, undefined, options)
   await socket.opened
   return {

@@ -4,13 +4,14 @@
  */
 
 import { hasCode, isBytes } from '@orbitkv/base'
-import type { RetryQueues } from '@orbitkv/store/typed-codec'
+import type { RetryQueues } from '@orbitkv/store/typed-rules'
 import { type PackedEntry, type PackedOperation, sharedScanEntriesMax } from '@orbitkv/wire'
-import { type Batcher, batchWeightMax } from './batcher.ts'
+import type { Batcher } from './batcher.ts'
 import type { Declaration } from './declaration.ts'
 import { checkNames, type NamedKeyspace, toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { KeyTurns } from './key-turns.ts'
+import { batchWeightMax, searchesMax } from './limits.ts'
 import type { Transport } from './transport.ts'
 import type {
   ApiCall,
@@ -25,9 +26,6 @@ import type {
   ReadOptions,
   Snapshot,
 } from './types.ts'
-
-/** A failover can outlast one request's search for a whole snapshot. */
-const searchesMax = 5
 
 interface SnapshotReply {
   readonly snapshot: string
@@ -50,42 +48,44 @@ export interface Remote {
   readonly declarations: Map<string, Declaration>
 }
 
-export abstract class BaseReader implements Reader {
-  abstract getEntry(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined>
-  abstract range(options?: RangeOptions): AsyncIterable<Entry<ReadBytes>>
+/** The reads that follow from `get`, `has` and `range`, for raw and for typed keys. */
+export abstract class Reads<Key, Value, Range, Found> {
+  abstract get(key: Key, options?: ReadOptions): Promise<Value | undefined>
+  abstract has(key: Key, options?: ReadOptions): Promise<boolean>
+  abstract range(options?: Range): AsyncIterable<Found>
+
+  async getMany(keys: readonly Key[], options?: ReadOptions): Promise<(Value | undefined)[]> {
+    if (!Array.isArray(keys)) throw clientErrors.bad_argument({ name: 'keys', expected: 'an array' })
+    return Promise.all(keys.map((key) => this.get(key, options)))
+  }
+
+  readonly getAsync: Reads<Key, Value, Range, Found>['get'] = (key, options) => this.get(key, options)
+  readonly getManyAsync: Reads<Key, Value, Range, Found>['getMany'] = (keys, options) => this.getMany(keys, options)
+  readonly hasAsync: Reads<Key, Value, Range, Found>['has'] = (key, options) => this.has(key, options)
+  readonly rangeAsync: Reads<Key, Value, Range, Found>['range'] = (options) => this.range(options)
+}
+
+export abstract class BaseReader extends Reads<Bytes, ReadBytes, RangeOptions, Entry<ReadBytes>> implements Reader {
+  /** With `keysOnly`, the entry may lack its value. */
+  abstract getEntry(key: Bytes, options?: ReadOptions, keysOnly?: true): Promise<Entry<ReadBytes> | undefined>
 
   async get(key: Bytes, options?: ReadOptions): Promise<ReadBytes | undefined> {
     return (await this.getEntry(key, options))?.value
   }
 
-  async getMany(keys: readonly Bytes[], options?: ReadOptions): Promise<(ReadBytes | undefined)[]> {
-    if (!Array.isArray(keys)) throw clientErrors.bad_argument({ name: 'keys', expected: 'an array' })
-    return Promise.all(keys.map((key) => this.get(key, options)))
-  }
-
   async has(key: Bytes, options?: ReadOptions): Promise<boolean> {
     try {
-      return (await this.getMetadata(key, options)) !== undefined
+      return (await this.getEntry(key, options, true)) !== undefined
     } catch (error) {
       if (hasCode(error, 'kv.wrong_type')) return true
       throw error
     }
   }
-
-  /** Like `getEntry`, for callers that do not need the value. Subclasses may skip fetching it. */
-  protected getMetadata(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined> {
-    return this.getEntry(key, options)
-  }
-
-  readonly getAsync: Reader['get'] = (key, options) => this.get(key, options)
-  readonly getManyAsync: Reader['getMany'] = (keys, options) => this.getMany(keys, options)
-  readonly hasAsync: Reader['has'] = (key, options) => this.has(key, options)
-  readonly rangeAsync: Reader['range'] = (options) => this.range(options)
 }
 
 export class RemoteReader extends BaseReader {
-  readonly remote: Remote
-  readonly scope: Scope
+  declare readonly remote: Remote
+  declare readonly scope: Scope
   /** Set only when reading from a snapshot. It throws if that snapshot has been closed. */
   readonly #assertOpen: (() => void) | undefined
 
@@ -112,15 +112,7 @@ export class RemoteReader extends BaseReader {
     return this.remote.batcher.run({ op: 'get', key, keyspace }, options, { snapshot, decode: valueOf })
   }
 
-  getEntry(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined> {
-    return this.#readEntry(key, options)
-  }
-
-  protected override getMetadata(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined> {
-    return this.#readEntry(key, options, true)
-  }
-
-  async #readEntry(given: Bytes, options?: ReadOptions, keysOnly?: true): Promise<Entry<ReadBytes> | undefined> {
+  async getEntry(given: Bytes, options?: ReadOptions, keysOnly?: true): Promise<Entry<ReadBytes> | undefined> {
     this.#assertOpen?.()
     checkNames(options, 'get', this.remote.transport.isStrict)
     const key = new Uint8Array(toBytes(given, 'key'))
@@ -149,8 +141,8 @@ export class RemoteReader extends BaseReader {
 }
 
 export class RemoteSnapshot extends RemoteReader implements Snapshot {
-  readonly token: string
-  readonly isWhole: boolean | undefined
+  declare readonly token: string
+  declare readonly isWhole: boolean | undefined
   #isClosed = false
 
   static async take(remote: Remote, query: Query, options: CallOptions): Promise<RemoteSnapshot> {

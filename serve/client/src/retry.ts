@@ -8,10 +8,7 @@
 import { backoffMs as ceilingMs, hasCode } from '@orbitkv/base'
 import { portableClock as clock, realRandomUint32 } from '@orbitkv/runtime/portable'
 import { clientErrors, ServerError } from './errors.ts'
-
-const backoffMsMin = 5
-const backoffMsMax = 500
-const patientBackoffMsMax = 5000
+import { backoffMsMax, backoffMsMin, patientBackoffMsMax } from './limits.ts'
 
 export interface RetryOptions {
   /** May be Infinity. The delays then grow longer, since an outage may leave thousands of clients trying. */

@@ -4,11 +4,9 @@ import { hasCode, Mutex } from '@orbitkv/base'
 import { slotCount, slotOf } from '@orbitkv/routing/slots'
 import type { PackedEntry, PackedSnapshotRead } from '@orbitkv/wire'
 import type { NamedKeyspace } from './encoding.ts'
+import { optionalSnapshotMs } from './limits.ts'
 import { type Remote, RemoteSnapshot } from './reader.ts'
 import type { CallOptions, Query, ReadOptions } from './types.ts'
-
-/** How long a transaction waits for a snapshot of all shards if it reads only some, since one of the others may be down. */
-const optionalSnapshotMs = 1000
 
 /** A read that takes a snapshot. It resolves to the result of `alone` if it has no packed form. */
 type FirstRead<Result> = (alone: () => Promise<undefined>) => Promise<PackedSnapshotRead<Result> | undefined>
@@ -61,10 +59,8 @@ export class ShardSnapshots {
     const first = this.#covers(slot) ? undefined : await this.#extend(slot, { key }, readFirst)
     if (first !== undefined) return first.result
     const at = this.#revisionOf(slot)
-    const alone = async (): Promise<PackedEntry | undefined> => {
-      const entry = await new RemoteSnapshot(this.#remote, this.token).in(keyspace).getEntry(key, { timeout, signal })
-      return entry && { expiresAt: 0, ...entry }
-    }
+    const alone = (): Promise<PackedEntry | undefined> =>
+      batcher.run({ op: 'get', key, keyspace }, { timeout, signal }, { snapshot: this.token })
     return transport.takesAllOperations && at !== undefined
       ? await batcher.run({ op: 'get', key, keyspace, at }, options, { alone })
       : await alone()

@@ -5,14 +5,12 @@
  * event. If the buffer reaches `heldCharsMax`, its events are delivered early, and may then be repeated.
  */
 
-import { MiB } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import type { StreamEvent } from './channel.ts'
 import { clientErrors } from './errors.ts'
+import { heldCharsMax } from './limits.ts'
 import { type Attempt, backoffMs, isTransient, mayPass, retry } from './retry.ts'
 import type { OutputOptions, StreamStatus, Watch, WatchOptions } from './types.ts'
-
-const heldCharsMax = 32 * MiB
 
 export interface SubscriptionOptions extends OutputOptions, Pick<WatchOptions, 'onStatus'> {
   readonly from?: string | undefined
@@ -29,8 +27,8 @@ export interface SubscriptionOptions extends OutputOptions, Pick<WatchOptions, '
 type Messages = AsyncGenerator<StreamEvent, never>
 
 export class Subscription<Data, Event> implements Watch<Event> {
-  readonly ready: Promise<void>
-  resumeFrom: string | undefined
+  declare readonly ready: Promise<void>
+  declare resumeFrom: string | undefined
   status: StreamStatus = 'connecting'
   readonly #options: SubscriptionOptions
   readonly #closed = new AbortController()

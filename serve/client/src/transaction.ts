@@ -7,7 +7,7 @@
 
 import { hasCode, warnOnce } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
-import { argumentErrors } from '@orbitkv/store/typed-codec'
+import { argumentErrors } from '@orbitkv/store/typed-rules'
 import type { PackedScan } from '@orbitkv/wire'
 import { type Condition, queueOf, writeAtomically } from './atomic-write.ts'
 import {
@@ -94,11 +94,11 @@ export function conflictAfter(attempts: number): ServerError {
 
 /** One run of a transaction's function. */
 export class Execution {
-  readonly options: TransactOptions
-  readonly snapshots: ShardSnapshots
-  readonly isReadOnly: boolean
+  declare readonly options: TransactOptions
+  declare readonly snapshots: ShardSnapshots
+  declare readonly isReadOnly: boolean
   isEnded = false
-  readonly remote: Remote
+  declare readonly remote: Remote
   /** The reads and writes in the raw keys, and in each keyspace and index. */
   readonly #parts = new Map<string, RemoteTransaction>()
 
@@ -150,9 +150,9 @@ export class Execution {
 
 /** Tracks the reads and buffers the writes of one `Execution` in one keyspace: the raw keys or a typed keyspace. */
 export class RemoteTransaction extends BaseReader implements Transaction {
-  readonly execution: Execution
-  readonly keyspace: NamedKeyspace | undefined
-  readonly isStrict: boolean
+  declare readonly execution: Execution
+  declare readonly keyspace: NamedKeyspace | undefined
+  declare readonly isStrict: boolean
   readonly writes: Map<string, Operation> = new Map()
   /** The key of each write, in the order of the calls. */
   readonly written: string[] = []

@@ -13,12 +13,13 @@ import {
   serverShareOfTimeout,
 } from '@orbitkv/base'
 import { utf8BytesPerCharMax } from '@orbitkv/bytes/portable'
-import { portableClock as clock, realRandomUint32 } from '@orbitkv/runtime/portable'
+import { portableClock as clock, randomId } from '@orbitkv/runtime/portable'
 import { ByteWriter, headBytesMax, messageBytesMax } from '@orbitkv/wire'
 import { type Channel, jsonOf, type Request, type Response, type StreamEvent } from './channel.ts'
 import { Credentials } from './credentials.ts'
 import { checkInteger, checkNames, encodeQuery, refuseOption } from './encoding.ts'
 import { clientErrors, ServerError } from './errors.ts'
+import { callsMax, discoveryIntervalMs, lostRevisionsMax, receiptMarginMs, timeoutMsMax } from './limits.ts'
 import type { Link } from './link.ts'
 import { type ClusterReply, Nodes, parseUrls, slotOfKey } from './nodes.ts'
 import type { Platform } from './platform.ts'
@@ -38,14 +39,6 @@ import type {
   WriteOptions,
 } from './types.ts'
 
-const timeoutMsMax = 5 * minute
-const callsMax = 200_000
-const lostRevisionsMax = 1024
-const discoveryIntervalMs = 10 * second
-/**
- * Extra time for which the server remembers a write for deduplication, in case a retry is delayed past its deadline.
- */
-const receiptMarginMs = 10 * second
 const discovery: Request = { method: 'GET', url: '/v1/cluster', headers: {} }
 
 export interface SendOptions<Reply> {
@@ -60,18 +53,18 @@ export interface SendOptions<Reply> {
 }
 
 export class Transport implements Api {
-  readonly nodes: Nodes
-  readonly loadQueries: LoadQueries
+  declare readonly nodes: Nodes
+  declare readonly loadQueries: LoadQueries
   /** A random id for this client, which makes its idempotency keys and batch sequence numbers unique. */
-  readonly id: string = Array.from({ length: 4 }, () => realRandomUint32().toString(36)).join('-')
-  readonly retriesWrites: boolean
+  readonly id: string = randomId()
+  declare readonly retriesWrites: boolean
   /** Whether every node is new enough to support the packed (binary) batch routes and typed keyspaces. */
   isUpgraded = false
   /** Whether every node also takes version 3 of the packed bodies, which has all kinds of operation. */
   takesAllOperations = false
   /** The calls in progress. */
   callCount = 0
-  readonly isStrict: boolean
+  declare readonly isStrict: boolean
   readonly #options: ConnectOptions
   readonly #credentials: Credentials
   readonly #attemptMs: number
@@ -93,15 +86,9 @@ export class Transport implements Api {
     checkInteger('timeout', options.timeout, 1, timeoutMsMax)
     checkInteger('attemptTimeout', options.attemptTimeout, 1, timeoutMsMax)
     checkInteger('connections', options.connections, 1)
-    if (![undefined, 'websocket', 'http'].includes(options.transport)) {
-      throw clientErrors.bad_argument({ name: 'transport', expected: 'websocket or http' })
-    }
-    if (![undefined, 'always'].includes(options.reconnect)) {
-      throw clientErrors.bad_argument({ name: 'reconnect', expected: 'always' })
-    }
-    if (![undefined, true, false].includes(options.strict)) {
-      throw clientErrors.bad_argument({ name: 'strict', expected: 'true or false' })
-    }
+    checkChoice('transport', options.transport, ['websocket', 'http'])
+    checkChoice('reconnect', options.reconnect, ['always'])
+    checkChoice('strict', options.strict, [true, false])
     this.isStrict = options.strict === true
     checkNames(options, 'connect', this.isStrict)
     const urls = parseUrls(texts)
@@ -110,7 +97,7 @@ export class Transport implements Api {
     this.#options = { ...options, discover: options.discover ?? urls[0]!.pathname === '/' }
     this.#credentials = new Credentials(urls[0]!, options, this.timeoutOf({}))
     this.#attemptMs = options.attemptTimeout ?? attemptTimeoutMsDefault
-    const linkOptions = { ...options, platform, http: platform.http(options), attemptMs: this.#attemptMs, loadQueries }
+    const linkOptions = { ...options, platform, http: platform.http(options), attemptMs: this.#attemptMs }
     this.nodes = new Nodes(urls, linkOptions, (link) => this.#probe(link))
   }
 
@@ -476,6 +463,11 @@ export class Transport implements Api {
  */
 export function isStrong({ consistency = 'strong' }: Query): boolean {
   return consistency === 'strong'
+}
+
+function checkChoice(name: string, value: unknown, choices: readonly unknown[]): void {
+  if (value !== undefined && !choices.includes(value))
+    throw clientErrors.bad_argument({ name, expected: choices.join(' or ') })
 }
 
 function slotOf({ key }: ApiCall): number | undefined {

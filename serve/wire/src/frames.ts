@@ -7,45 +7,13 @@
  * The id names an exchange: a request, the events of its stream if it has one, and its reply.
  */
 
-import { KiB, MiB } from '@orbitkv/base'
 import { decodeText } from '@orbitkv/bytes/portable'
 import { type ByteReader, type ByteWriter, decodeJson } from './bytes.ts'
+import { subprotocolV2, subprotocolV3 } from './connection.ts'
 import { wireErrors } from './errors.ts'
+import * as frameTypes from './frame-types.ts'
 import { type OperationsHead, readOperationsHead, writeOperationsHead } from './operations.ts'
 
-export const socketPath = '/v1/connect'
-/** Without a WebSocket, one request to this path carries so many streams. */
-export const sharedStreamsPath = '/v1/streams'
-export const sharedStreamsMax = 100
-/** The WebSocket subprotocol, which carries the version. */
-export const subprotocol = 'orbitkv.v1'
-/** Offered beside `subprotocol`. A server that chooses it takes `operations` frames. */
-export const subprotocolV2 = 'orbitkv.v2'
-/** A server that chooses this one also takes scans in `operations` frames. The names sort by version. */
-export const subprotocolV3 = 'orbitkv.v3'
-/** Browsers cannot set headers, so they offer `Authorization` as a second subprotocol: this prefix and its base64url. */
-export const authorizationPrefix = 'orbitkv.authorization.'
-
-/** Of a message to the server. A larger request goes over HTTP, where it delays no other. */
-export const messageBytesMax: number = 2 * MiB
-export const headBytesMax: number = 64 * KiB
-/** The bytes of event bodies that a stream may send before it gets credit. */
-export const initialCreditBytes: number = 256 * KiB
-/** The close code that says that no request without a reply was run. */
-export const drainedCode = 4000
-
-export const frameTypes = {
-  request: 1,
-  reply: 2,
-  event: 3,
-  credit: 4,
-  cancel: 5,
-  ping: 6,
-  pong: 7,
-  part: 8,
-  operations: 9,
-  results: 10,
-} as const
 export type FrameType = (typeof frameTypes)[keyof typeof frameTypes]
 
 export type Headers = Readonly<Record<string, string>>

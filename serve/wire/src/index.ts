@@ -1,7 +1,9 @@
 /** The binary formats between the client and the server. Spec: docs/formats/client-wire-v1.md */
 
 export { ByteReader, ByteWriter } from './bytes.ts'
+export * from './connection.ts'
 export { wireErrors } from './errors.ts'
+export * as frameTypes from './frame-types.ts'
 export * from './frames.ts'
 export { maskedFrame, plainFrame, Unmasker } from './masking.ts'
 export { readOperations } from './operation-reader.ts'

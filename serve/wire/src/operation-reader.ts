@@ -6,9 +6,9 @@
 
 import { ByteReader, decodeShortText } from './bytes.ts'
 import { wireErrors } from './errors.ts'
+import * as flags from './flags.ts'
 import {
   boundNames,
-  flags,
   type IndexedOperation,
   intents,
   kinds,

@@ -6,9 +6,9 @@
  */
 
 import type { ByteWriter } from './bytes.ts'
+import * as flags from './flags.ts'
 import {
   boundNames,
-  flags,
   intents,
   kinds,
   type PackedIndexing,

@@ -19,21 +19,6 @@ export const kinds = ['get', 'put', 'delete', 'increment', 'write', 'scan'] as c
 export const intents = ['batch', 'transaction', 'merge', 'next merge'] as const
 export const boundNames = ['prefix', 'gt', 'gte', 'lt', 'lte'] as const
 
-export const flags = {
-  keysOnly: 1,
-  ttl: 2,
-  lease: 4,
-  ifRevision: 8,
-  keyspace: 16,
-  /** These two are of a read. */
-  at: 32,
-  takesSnapshot: 64,
-  /** These three are of a put or delete. */
-  indexed: 32,
-  keepExpiry: 64,
-  idempotencyKey: 128,
-} as const
-
 export interface PackedOperation<Bytes = Uint8Array> {
   readonly op: (typeof kinds)[number]
   /** Empty for a write or a scan. */

@@ -3,8 +3,7 @@
 import { decodeText } from '@orbitkv/bytes/portable'
 import { ByteReader, type ByteWriter, decodeJson } from './bytes.ts'
 import { wireErrors } from './errors.ts'
-
-const tags = { absent: 1, entry: 2, written: 3, deleted: 4, error: 5, outcome: 6, page: 7, snapshot: 8 } as const
+import * as tags from './tags.ts'
 
 export interface PackedEntry {
   readonly value: Uint8Array

@@ -87,31 +87,22 @@ export const float64: Codec<number> = /* @__PURE__ */ numbers({
   bytes: 8,
   expected: 'a number other than NaN',
   accepts: (value) => typeof value === 'number' && !Number.isNaN(value),
-  write: (value) => writeFloat(scratch, 0, value),
-  read: () => readFloat(scratch, 0),
+  write: floatBytes,
+  read() {
+    flipFloat(scratch.getUint32(0) < 0x80000000)
+    return scratch.getFloat64(0)
+  },
 })
 
-/** Writes a float as 8 bytes that sort in numeric order. */
-export function writeFloat(view: DataView, offset: number, value: number): void {
-  view.setFloat64(offset, value + 0)
-  const high = view.getUint32(offset)
-  // Invert every bit of a negative number, and only the sign bit of any other.
-  if (high >= 0x80000000) {
-    view.setUint32(offset, ~high)
-    view.setUint32(offset + 4, ~view.getUint32(offset + 4))
-  } else {
-    view.setUint32(offset, high ^ 0x80000000)
-  }
+/** The 8 bytes of a float, which sort in numeric order. They stay valid until the next number is encoded or decoded. */
+export function floatBytes(value: number): Uint8Array {
+  scratch.setFloat64(0, value + 0)
+  flipFloat(value < 0)
+  return scratchBytes
 }
 
-/** Reverses `writeFloat` in place, and returns the number. */
-export function readFloat(view: DataView, offset: number): number {
-  const high = view.getUint32(offset)
-  if (high < 0x80000000) {
-    view.setUint32(offset, ~high)
-    view.setUint32(offset + 4, ~view.getUint32(offset + 4))
-  } else {
-    view.setUint32(offset, high ^ 0x80000000)
-  }
-  return view.getFloat64(offset)
+/** Inverts every bit of a negative number, and only the sign bit of any other. */
+function flipFloat(isNegative: boolean): void {
+  scratch.setUint32(0, scratch.getUint32(0) ^ (isNegative ? -1 : 0x80000000))
+  if (isNegative) scratch.setUint32(4, ~scratch.getUint32(4))
 }

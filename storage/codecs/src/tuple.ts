@@ -19,32 +19,16 @@
 import { isBytes } from '@orbitkv/base'
 import { encodeText, fromLatin1 } from '@orbitkv/bytes/portable'
 import { type Codec, cannotDecode, cannotEncode, exact } from './codec.ts'
-import { readFloat, writeFloat } from './numbers.ts'
+import { float64, floatBytes } from './numbers.ts'
 import { assertWellFormed, textAt } from './text.ts'
+import * as code from './tuple-format.ts'
+import { bigintBytesMax, depthMax } from './tuple-format.ts'
 
 export type TupleElement = null | boolean | number | bigint | string | Uint8Array | readonly TupleElement[]
 
-const code = {
-  end: 0x00,
-  null: 0x10,
-  false: 0x11,
-  true: 0x12,
-  number: 0x20,
-  negative: 0x30,
-  positive: 0x31,
-  text: 0x40,
-  bytes: 0x50,
-  tuple: 0x60,
-} as const
-
-const escape = 0xff
-const bigintBytesMax = 255
-/** The maximum nesting depth. Anything deeper is a mistake, such as a circular reference. */
-const depthMax = 64
 const expected = 'null, booleans, numbers other than NaN, bigints, text, Uint8Arrays and arrays of these'
 
 let target = new Uint8Array(1024)
-let targetView = new DataView(target.buffer)
 let targetEnd = 0
 
 /** Encodes a tuple as bytes that preserve its order. */
@@ -77,7 +61,6 @@ function reserve(bytes: number): void {
   const larger = new Uint8Array(2 ** Math.ceil(Math.log2(targetEnd + bytes)))
   larger.set(target)
   target = larger
-  targetView = new DataView(larger.buffer)
 }
 
 function writeByte(byte: number): void {
@@ -86,8 +69,8 @@ function writeByte(byte: number): void {
 }
 
 function writeElement(element: TupleElement, depth: number): void {
-  if (element === null) writeByte(code.null)
-  else if (typeof element === 'boolean') writeByte(element ? code.true : code.false)
+  if (element === null) writeByte(code.ofNull)
+  else if (typeof element === 'boolean') writeByte(element ? code.ofTrue : code.ofFalse)
   else if (typeof element === 'number') writeNumber(element)
   else if (typeof element === 'bigint') writeBigint(element)
   else if (typeof element === 'string') {
@@ -107,7 +90,7 @@ function writeNumber(value: number): void {
   if (Number.isNaN(value)) throw cannotEncode('tuple', expected, value)
   writeByte(code.number)
   reserve(8)
-  writeFloat(targetView, targetEnd, value)
+  target.set(floatBytes(value), targetEnd)
   targetEnd += 8
 }
 
@@ -131,7 +114,7 @@ function writeEscaped(type: number, bytes: Uint8Array): void {
   target[targetEnd++] = type
   for (let i = 0; i < bytes.length; i++) {
     target[targetEnd++] = bytes[i]
-    if (bytes[i] === 0) target[targetEnd++] = escape
+    if (bytes[i] === 0) target[targetEnd++] = code.escape
   }
   target[targetEnd++] = code.end
 }
@@ -159,11 +142,11 @@ function damaged(problem: string): Error {
 function readElement(source: Uint8Array, depth: number): TupleElement {
   const type = source[at++]
   switch (type) {
-    case code.null:
+    case code.ofNull:
       return null
-    case code.false:
+    case code.ofFalse:
       return false
-    case code.true:
+    case code.ofTrue:
       return true
     case code.number:
       return readNumber(source)
@@ -198,13 +181,10 @@ function readTuple(source: Uint8Array, depth: number): TupleElement[] {
   throw damaged('unterminated tuple')
 }
 
-const floatScratch = new DataView(new ArrayBuffer(8))
-
 function readNumber(source: Uint8Array): number {
   if (at + 8 > sourceEnd) throw damaged('truncated number')
-  for (let i = 0; i < 8; i++) floatScratch.setUint8(i, source[at + i])
   at += 8
-  return readFloat(floatScratch, 0)
+  return float64.decode(source, at - 8, 8)
 }
 
 function readBigint(source: Uint8Array, flip: number): bigint {
@@ -221,23 +201,16 @@ function readBigint(source: Uint8Array, flip: number): bigint {
 function readEscaped(source: Uint8Array): Uint8Array {
   const start = at
   let end = start
-  let escaped = 0
+  let hasZeros = false
   for (;;) {
     end = source.indexOf(code.end, end)
     if (end < 0 || end >= sourceEnd) throw damaged('unterminated string or byte array')
-    if (end + 1 >= sourceEnd || source[end + 1] !== escape) break
-    escaped++
+    if (end + 1 >= sourceEnd || source[end + 1] !== code.escape) break
+    hasZeros = true
     end += 2
   }
   at = end + 1
   // On a Buffer, `source.slice` would return a view instead of a copy.
   const bytes: Uint8Array = Uint8Array.prototype.slice.call(source, start, end)
-  if (escaped === 0) return bytes
-  let to = 0
-  for (let from = 0; from < bytes.length; from++) {
-    const byte = bytes[from]
-    bytes[to++] = byte
-    if (byte === 0) from++
-  }
-  return bytes.slice(0, to)
+  return hasZeros ? bytes.filter((_, offset) => bytes[offset - 1] !== 0) : bytes
 }

@@ -12,7 +12,6 @@ export const argumentErrors = defineErrors(area, {
   bad_range: { retry: 'no', text: '{problem}' },
   unknown_option: { retry: 'no', text: '{call} has no option "{name}"; it takes {takes}' },
   undefined_option: { retry: 'no', text: 'the option {name} of {call} is undefined; give it a value, or leave it out' },
-  no_such_lease: { retry: 'no', text: 'lease {id} does not exist or has ended' },
   invalid_value: { retry: 'no', text: 'invalid value for {key} in {keyspace}: {issue}' },
   bad_record: { retry: 'no', text: 'cannot decode the record at {key} in {keyspace}: {problem}' },
   merge_without_result: {

@@ -3,9 +3,10 @@
 import { type Change, deleteChange, type Engine, Loads, putChange } from '@orbitkv/engine'
 import { storeErrors } from './errors.ts'
 import { defaultKeyspace } from './keyspaces.ts'
-import { checkKnownOptions, checkOptionNames, leaseOf, optionNames } from './options.ts'
+import { checkKnownOptions, checkOptionNames, optionNames } from './options.ts'
 import { toBytes, toCopiedBytes } from './reader.ts'
 import type { BatchBuilder, Bytes, ExpiryOptions, WriteOptions } from './types.ts'
+import { leaseOf, writeOptionNames } from './write-options.ts'
 import type { WritePath } from './write-path.ts'
 
 /** The part of the write path that a batch uses. */
@@ -70,7 +71,7 @@ export class StoreBatch implements BatchBuilder {
 
   async commit(options: WriteOptions = {}): Promise<number> {
     this.#assertOpen()
-    checkKnownOptions(options, optionNames.commit, 'commit', this.#target.isStrict)
+    checkKnownOptions(options, writeOptionNames.commit, 'commit', this.#target.isStrict)
     this.#target.gate.assertLeader(this.#tenure)
     const durability = this.#target.durabilityOf(options)
     const isInAttempt = Loads.mayMiss

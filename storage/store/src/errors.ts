@@ -7,6 +7,7 @@ import { indexErrors } from './index-errors.ts'
 export const storeErrors = defineErrors('store', {
   ...argumentErrors.specs,
   ...indexErrors.specs,
+  no_such_lease: { retry: 'no', text: 'lease {id} does not exist or has ended' },
   closed: { retry: 'no', text: 'the store in {path} is closed' },
   not_leader: {
     retry: 'now',

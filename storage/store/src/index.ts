@@ -16,9 +16,7 @@ export { type DerivedReport, resetDerivedRecords } from './derived-records.ts'
 export { storeErrors } from './errors.ts'
 export type { Holder, PinStats } from './history.ts'
 export {
-  entriesPerRecordMax,
   entriesWith,
-  entryBytesMax,
   type IndexIdentity,
   indexEntry,
   isSameIndex,
@@ -26,6 +24,7 @@ export {
 export { directoryEntries, type IndexRecord, indexChange, readDirectory } from './keyspaces/directory.ts'
 export { type IndexUpdate, keysWithout, suppliedUpdates } from './keyspaces/index-writer.ts'
 export { keyspacesOf } from './keyspaces/keyspaces.ts'
+export { entriesPerRecordMax, entryBytesMax } from './keyspaces/limits.ts'
 export { keyOfEntry, type StoredEntry, type StoreIndex, storedEntryOf } from './keyspaces/store-index.ts'
 export { deleteRecord } from './keyspaces/typed-codec.ts'
 export type {

@@ -9,18 +9,12 @@ export function checkOptions(options: unknown, name = 'options'): void {
   throw argumentErrors.bad_argument({ name, expected: 'an object', found: found(options) })
 }
 
-/** The options that each kind of call takes. The client adds its own. */
+/** The options that the store and the client have in common. */
 export const optionNames = {
   expiry: ['ttl', 'lease'],
-  commit: ['durability'],
-  delete: ['durability', 'ifRevision', 'ifAbsent'],
-  put: ['durability', 'ttl', 'lease', 'ifRevision', 'ifAbsent'],
   typedExpiry: ['ttl', 'lease', 'keepExpiry'],
-  typedPut: ['durability', 'ttl', 'lease', 'ifRevision', 'ifAbsent', 'keepExpiry'],
-  merge: ['durability', 'ttl', 'lease'],
   bounds: ['gt', 'gte', 'lt', 'lte'],
   range: ['gt', 'gte', 'lt', 'lte', 'prefix', 'reverse', 'limit'],
-  transact: ['durability', 'attempts', 'readOnly', 'signal'],
   keyspace: ['key', 'value', 'schema', 'indexes'],
   index: ['by', 'unique', 'version', 'multiEntry'],
 } as const
@@ -68,12 +62,6 @@ export function checkArray(given: unknown, name: string): void {
 export function checkSignal(given: unknown): void {
   if (given === undefined || given instanceof AbortSignal) return
   throw argumentErrors.bad_argument({ name: 'signal', expected: 'an AbortSignal', found: found(given) })
-}
-
-/** The lease id in a put's options, or 0 for none. The lease's existence is checked when the put is appended. */
-export function leaseOf({ lease = 0 }: { readonly lease?: number }): number {
-  if (Number.isSafeInteger(lease) && lease >= 0) return lease
-  throw argumentErrors.no_such_lease({ id: lease })
 }
 
 export function keepsExpiry({ keepExpiry = false }: { readonly keepExpiry?: boolean }): boolean {

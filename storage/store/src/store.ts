@@ -34,7 +34,7 @@ import type { State } from './keyspaces/reading.ts'
 import type { KeyspaceOptions, TypedKeyspace } from './keyspaces/types.ts'
 import { defaultKeyspace } from './keyspaces.ts'
 import type { Leases } from './leases/types.ts'
-import { checkKnownOptions, checkOptionNames, checkOptions, leaseOf, optionNames } from './options.ts'
+import { checkKnownOptions, checkOptionNames, checkOptions, optionNames } from './options.ts'
 import { StoreOwner } from './owner.ts'
 import { ReadMeter } from './read-meter.ts'
 import { StoreReader, toBytes } from './reader.ts'
@@ -62,6 +62,7 @@ import type {
 import { WatchHub } from './watch/hub.ts'
 import type { Watch, WatchChange, Watcher, WatchOptions } from './watch/types.ts'
 import { StoreWatch } from './watch/watch.ts'
+import { leaseOf, writeOptionNames } from './write-options.ts'
 import { WritePath } from './write-path.ts'
 
 const snapshotOptions = ['at', 'revision', 'name']
@@ -239,7 +240,7 @@ export class EngineStore extends StoreReader implements Store {
   /** Not declared `async`, to avoid the cost of extra promises. See `WritePath.commit`. */
   put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<number> {
     try {
-      checkKnownOptions(options, optionNames.put, 'put', this.isStrict)
+      checkKnownOptions(options, writeOptionNames.put, 'put', this.isStrict)
       const expiresAt = this.#writes.expiry(options.ttl)
       const lease = leaseOf(options)
       const change = putChange(defaultKeyspace, toBytes(key, 'a key'), toBytes(value, 'a value'), { expiresAt, lease })
@@ -251,7 +252,7 @@ export class EngineStore extends StoreReader implements Store {
 
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<boolean> {
     this.assertReadable()
-    checkKnownOptions(options, optionNames.delete, 'delete', this.isStrict)
+    checkKnownOptions(options, writeOptionNames.delete, 'delete', this.isStrict)
     return this.#writes.remove(deleteChange(defaultKeyspace, toBytes(key, 'a key')), options)
   }
 

@@ -6,7 +6,6 @@
  */
 
 import { hasCode } from '@orbitkv/base'
-import type { IndexKey, IndexKeyRange, PageCursor, TypedEntry, TypedPage } from '@orbitkv/store/typed-codec'
 import {
   type ByteRange,
   checkListing,
@@ -19,15 +18,16 @@ import {
   pageOf,
   plainCopy,
 } from '@orbitkv/store/typed-queries'
+import type { IndexKey, IndexKeyRange, PageCursor, TypedEntry, TypedPage } from '@orbitkv/store/typed-rules'
 import { checkNames, toLatin1 } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
+import { pageEntriesMax } from '../limits.ts'
 import type { RemoteReader } from '../reader.ts'
 import { RemoteTransaction } from '../transaction.ts'
 import type { Entry, Page, RangeOptions, ReadOptions } from '../types.ts'
-import { isTrusted, noteMatch } from './index-state.ts'
 import { atFixedRevisions, readOptionNames, readOptionsOf } from './listing.ts'
 import { orderOf, withOwnWrites } from './own-writes.ts'
-import { type PageOfRange, pageEntriesMax, pageOfRange, scan } from './ranges.ts'
+import { type PageOfRange, pageOfRange, scan } from './ranges.ts'
 import { type IndexEntry, indexesOf, type RemoteIndexes, referenceOf } from './remote-indexes.ts'
 import { storedIn } from './transaction-ranges.ts'
 
@@ -75,7 +75,6 @@ export class IndexReader<Key, Value> {
   /** Counts the entries that their records produce. A page needs no values if all its entries are trusted. */
   async #count(range: RangeOptions, limit: number): Promise<number> {
     const index = this.#index
-    const { declaration } = this.#reader
     const check = new EntryCheck(index, 'fixed')
     let count = 0
     let reader = this.#entries as RemoteReader
@@ -87,11 +86,11 @@ export class IndexReader<Key, Value> {
         limit: Math.min(expected, pageEntriesMax),
         keysOnly,
       })
-      isKnown = page.entries.every((found) => isTrusted(declaration, index, found))
+      isKnown = page.entries.every((found) => this.#indexes.isTrusted(index, found))
       if (keysOnly && !isKnown) continue
       for (const found of page.entries as readonly Entry[] as readonly IndexEntry[]) {
         if (isKnown || check.admits(found.key, found.key.subarray(found.keyOffset), false, found.value)) {
-          if (!isKnown) noteMatch(declaration, index, found)
+          if (!isKnown) this.#indexes.noteMatch(index, found)
           if (++count === limit) return count
         } else index.warnOfChange()
       }

@@ -1,14 +1,15 @@
 /**
- * The part of the client that is loaded on first use: ranges, indexes, counts, `clear`, merges, histories, streams
- * without a WebSocket, and the JSON forms for older servers.
+ * The part of the client that is loaded on first use: ranges, indexes, counts, `clear`, merges, histories, and the JSON
+ * forms for older servers.
  */
 
-// Without this import, esbuild divides the rest of the client into two chunks, which costs several hundred compressed bytes.
+// Without these imports, esbuild divides the rest of the client among its chunks, which costs several hundred compressed bytes.
 // biome-ignore lint/suspicious/noImportCycles: the client has loaded before it imports this module.
 import '../client.ts'
+import '../node-http.ts'
+import '../web-platform.ts'
 
 export { history } from './history.ts'
-export { httpStreams } from './http-streams.ts'
 export { IndexReader } from './index-reader.ts'
 export { writeIndexed, writeOne } from './indexed-write.ts'
 export { clear, count, page } from './listing.ts'

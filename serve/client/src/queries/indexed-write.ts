@@ -12,15 +12,15 @@ import { hasCode, type OrbitError } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { indexErrors } from '@orbitkv/store/typed-queries'
 import type { PackedOutcome } from '@orbitkv/wire'
-import { type AtomicWrite, partWeight, queueOf, sendAlone, sendShared, sharedWeightOf } from '../atomic-write.ts'
+import { type AtomicWrite, queueOf, sendAlone, sendShared, sharedWeightOf } from '../atomic-write.ts'
 import { bytesFrom, decodeBytes, type Operation, type Replaced, toBase64 } from '../encoding.ts'
-import { asServerError } from '../errors.ts'
+import { ServerError } from '../errors.ts'
+import { partWeight } from '../limits.ts'
 import type { Remote } from '../reader.ts'
 import { backoffMs } from '../retry.ts'
 import { conflictAfter } from '../transaction.ts'
 import type { WriteOptions } from '../types.ts'
-import { awaitRebuilds, mayAddKeys } from './index-state.ts'
-import { indexesOf, type RemoteIndexes } from './remote-indexes.ts'
+import { indexesOf, mayAddKeys, type RemoteIndexes } from './remote-indexes.ts'
 
 export async function writeOne(
   remote: Remote,
@@ -52,7 +52,9 @@ export async function writeIndexed(remote: Remote, given: AtomicWrite, options: 
     (at) => indexes[at] && operations[at].op === 'put' && operations[at].replaced === undefined,
   )
   let replaced = operations.map((operation) => operation.replaced)
-  let isGuess = mayGuess && open.length > 0 && open.every((at) => indexes[at]!.expectsNewKeys)
+  // During a rebuild, only the record shows whether a put must wait.
+  let isGuess =
+    mayGuess && open.length > 0 && open.every((at) => !indexes[at]!.hasFoundRecord && indexes[at]!.rebuilds.size === 0)
   if (isGuess) for (const at of open) replaced[at] = null
   let idempotencyKey = transport.idempotencyKey(options)
   let isAlone = false
@@ -73,11 +75,10 @@ export async function writeIndexed(remote: Remote, given: AtomicWrite, options: 
       for (const at of open) indexes[at]!.hasFoundRecord = hasFoundRecord
       const write = withEntries(remote, given, replaced)
       for (const [at, one] of indexes.entries())
-        if (one?.declaration.rebuilds.size)
-          await awaitRebuilds(one.declaration, write.operations[at].indexed, read.signal)
+        if (one?.rebuilds.size) await one.awaitRebuilds(write.operations[at].indexed, read.signal)
       const alone = (): Promise<PackedOutcome> => {
         isAlone = true
-        return sendAlone(remote, write, options, { 'idempotency-key': idempotencyKey })
+        return sendAlone(remote, write, options, { idempotencyKey })
       }
       const weight = isAlone ? undefined : sharedWeightOf(remote, write, options)
       let found: Replaced | undefined
@@ -167,4 +168,9 @@ async function withKeys(remote: Remote, { operations }: AtomicWrite, error: Orbi
   // Programs compare `details.key` with their key, so it keeps the server's form, which has no quotes.
   Object.assign(named.details, { key: error.details.key })
   return named
+}
+
+/** Gives an error that the client has found the form in which the server would report it. */
+function asServerError(status: number, { code, message, retry, details }: OrbitError): ServerError {
+  return new ServerError({ status, code, message, retry, details })
 }

@@ -1,14 +1,13 @@
 /** Counts, pages and clears the keys of a typed keyspace. */
 
-import { encodedBounds, type PageCursor, type TypedPage, type TypedRange } from '@orbitkv/store/typed-codec'
 import { checkClearing, checkListing, clearAll, countOf, pageOf } from '@orbitkv/store/typed-queries'
+import { encodedBounds, type PageCursor, type TypedPage, type TypedRange } from '@orbitkv/store/typed-rules'
 import { writeAtomically } from '../atomic-write.ts'
 import { deleteOperation, toBytes } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
+import { fixedScansMax } from '../limits.ts'
 import type { RangeOptions, ReadOptions } from '../types.ts'
 import { RemoteWriter } from '../writer.ts'
-
-const fixedScansMax = 3
 
 export const readOptionNames: readonly string[] = ['timeout', 'signal', 'consistency', 'session']
 

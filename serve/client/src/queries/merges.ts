@@ -6,23 +6,19 @@
  */
 
 import { portableClock as clock } from '@orbitkv/runtime/portable'
-import { merged } from '@orbitkv/store/typed-codec'
+import { merged } from '@orbitkv/store/typed-queries'
 import { type AtomicWrite, type Condition, sendAlone, sendShared, sharedWeightOf } from '../atomic-write.ts'
-import { batchWeightMax } from '../batcher.ts'
 import { bytesFrom, deleteOperation, putOperation, type Replaced, toLatin1 } from '../encoding.ts'
 import { hashOf } from '../key-turns.ts'
 import type { RemoteKeyspace } from '../keyspace.ts'
 import type { MergeOptions } from '../keyspace-types.ts'
+import { batchWeightMax, queuedMax } from '../limits.ts'
 import type { Remote } from '../reader.ts'
 import { backoffMs } from '../retry.ts'
 import { conflictAfter } from '../transaction.ts'
 import type { CallOptions, WriteOptions } from '../types.ts'
-import { awaitRebuilds } from './index-state.ts'
 import { findConflict, withEntries } from './indexed-write.ts'
 import { indexesOf } from './remote-indexes.ts'
-
-/** So many small writes fill half of a request. */
-const queuedMax = 32
 
 export interface QueuedMerge {
   readonly handle: RemoteKeyspace<unknown, unknown>
@@ -89,7 +85,8 @@ async function send(
   options: MergeOptions,
 ): Promise<Merged | undefined> {
   const { declaration } = queued[0].handle
-  const { remote, rebuilds } = declaration
+  const { remote } = declaration
+  const indexes = indexesOf(declaration)
   const { ttl: _ttl, lease: _lease, ...call } = options
   const steps: Step[] = []
   let failure: { readonly error: unknown } | undefined
@@ -100,7 +97,7 @@ async function send(
       if (step.weight !== undefined || steps.length === 0) steps.push(step)
       else queued[steps.length].unsent = { value: step.value, from: replaced && toLatin1(replaced.value) }
       // Half of the request stays free for the next step, whose size is known only once its function has run.
-      weights += rebuilds.size > 0 ? Infinity : 2 * (step.weight ?? Infinity)
+      weights += indexes.rebuilds.size > 0 ? Infinity : 2 * (step.weight ?? Infinity)
       replaced = value === undefined ? null : { revision: 1, value: bytesFrom(value) }
     }
   } catch (error) {
@@ -108,7 +105,7 @@ async function send(
     failure = { error }
   }
   const [operation] = steps[0].write.operations
-  if (rebuilds.size > 0) await awaitRebuilds(declaration, operation.indexed, call.signal)
+  if (indexes.rebuilds.size > 0) await indexes.awaitRebuilds(operation.indexed, call.signal)
   // The writes are added without a pause, and after the functions have run, since each names only its position.
   const sent = steps.map(async ({ write, weight, value }, at) => {
     const sending = { weight: weight ?? 0, isFirst: at === 0 && steps.length > 1 }

@@ -6,13 +6,10 @@ import type { BatchOptions, Caller } from '../batch.ts'
 import { jsonOf, type Request, type Response } from '../channel.ts'
 import { decodeBytes, type JsonBytes, type JsonEntry, type Operation, toBase64, toBytes } from '../encoding.ts'
 import type { ErrorBody } from '../errors.ts'
+import { plainCharsMax, repeatedConditionsMax } from '../limits.ts'
 import type { Transport } from '../transport.ts'
 import type { Bytes, Page, ReadBytes, ReadOptions } from '../types.ts'
 import { readJsonPage } from './history.ts'
-
-/** Longer strings are sent as base64, whose size is predictable. JSON escapes can make a string six times as long. */
-const plainCharsMax = 64 * 1024
-const repeatedConditionsMax = 1000
 
 interface JsonResult {
   readonly entry?: JsonEntry | null

@@ -2,10 +2,9 @@
 
 import { hasCode } from '@orbitkv/base'
 import { checkInteger } from '../encoding.ts'
+import { pageEntriesMax } from '../limits.ts'
 import { type RemoteReader, RemoteSnapshot } from '../reader.ts'
 import type { Entry, Page, RangeOptions, ReadBytes } from '../types.ts'
-
-export const pageEntriesMax = 1000
 
 export interface PageOfRange extends Page<ReadBytes> {
   /** The reader of the next page. */

@@ -3,9 +3,8 @@
  * reads the records and sends their index keys. The shards keep the build's progress, so any client can resume it.
  */
 
-import { hasCode, MiB, raceAbort, warnOnce } from '@orbitkv/base'
+import { hasCode, raceAbort, warnOnce } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
-import { argumentErrors } from '@orbitkv/store/typed-codec'
 import {
   DeclaredIndex,
   EntryCheck,
@@ -15,16 +14,15 @@ import {
   isSameIndex,
   sampledRecords,
 } from '@orbitkv/store/typed-queries'
+import { argumentErrors } from '@orbitkv/store/typed-rules'
+import type { PackedIndexing } from '@orbitkv/wire'
 import type { Declaration } from '../declaration.ts'
 import { toLatin1 } from '../encoding.ts'
+import { buildPollMs, matchedBytesMax, stepBytesMax, stepEntriesMax } from '../limits.ts'
 import { RemoteReader } from '../reader.ts'
 import type { Entry, RangeOptions, ReadOptions } from '../types.ts'
 import { encodeBytes } from './older-servers.ts'
 
-/** A step of a build ends with the record that reaches one of these limits. */
-const stepEntriesMax = 500
-const stepBytesMax = MiB
-const buildPollMs = 10
 const strong = { consistency: 'strong' } as const
 
 interface StoredIndex extends IndexIdentity {
@@ -58,10 +56,16 @@ export function indexesOf(declaration: Declaration): RemoteIndexes {
 }
 
 export class RemoteIndexes {
-  readonly records: RemoteReader
+  declare readonly records: RemoteReader
   /** Whether the last write that had to find out has replaced a record with a put. */
   hasFoundRecord = false
-  readonly declaration: Declaration
+  declare readonly declaration: Declaration
+  /** The running rebuild of each unique index that this client takes part in, by the index's name. */
+  readonly rebuilds: Map<string, Promise<void>> = new Map()
+  /** The ids of the indexes that the server has recorded with another source text. Their entries may be stale. */
+  readonly #unconfirmed = new Set<string>()
+  /** The names of the entries of those indexes that counts have found to match their records. */
+  readonly #matched = new Set<string>()
   readonly #byName = new Map<string, [definition: object, index: DeclaredIndex]>()
   /** The running builds, by index name and version. */
   readonly #builds = new Map<string, Promise<void>>()
@@ -80,11 +84,6 @@ export class RemoteIndexes {
 
   get all(): DeclaredIndex[] {
     return [...this.declaration.indexes.keys()].map((name) => this.named(name))
-  }
-
-  /** Whether a put should assume that its key is new. During a rebuild, only the record shows whether the put must wait. */
-  get expectsNewKeys(): boolean {
-    return !this.hasFoundRecord && this.declaration.rebuilds.size === 0
   }
 
   named(name: string): DeclaredIndex {
@@ -138,11 +137,32 @@ export class RemoteIndexes {
         throw error
       })
     this.#prepared.set(name, done)
-    await raceAbort<unknown>(done, signal, () => signal?.throwIfAborted())
+    await raceAbort(done, signal)
   }
 
   async ready(index: DeclaredIndex): Promise<void> {
     await this.#resume(index, await this.#create([index.id], strong), true)
+  }
+
+  /** The server finds a duplicate only among the entries that exist, so a new unique value waits for its index's rebuild. */
+  async awaitRebuilds(indexed: PackedIndexing | undefined, signal: AbortSignal | undefined): Promise<void> {
+    for (const { name, before, after } of indexed?.updates ?? []) {
+      // After a failed build, writes must be able to correct the records.
+      const rebuild = this.rebuilds.get(name)?.catch(() => {})
+      if (rebuild && mayAddKeys(before, after)) await raceAbort(rebuild, signal ?? undefined)
+    }
+  }
+
+  /** Whether an entry can be counted without its record's value. */
+  isTrusted(index: DeclaredIndex, entry: Entry): boolean {
+    return !this.#unconfirmed.has(index.id) || this.#matched.has(nameOf(index, entry))
+  }
+
+  noteMatch(index: DeclaredIndex, entry: Entry): void {
+    const name = nameOf(index, entry)
+    // The names of a keyspace have similar lengths, so this estimates their memory.
+    if (this.#matched.size * name.length > matchedBytesMax) this.#matched.clear()
+    this.#matched.add(name)
   }
 
   /** The keys of the first two records with an index key, if the user may see them. */
@@ -208,13 +228,13 @@ export class RemoteIndexes {
   async #resume(index: DeclaredIndex, description: Description, isAwaited: boolean): Promise<void> {
     const copies = copiesOf(index, description)
     const isChanged = copies.some((copy) => (copy?.source ?? index.source) !== index.source)
-    if (isChanged) this.declaration.unconfirmed.add(index.id)
+    if (isChanged) this.#unconfirmed.add(index.id)
     if (copies.length === 0 || copies.some((copy) => !copy?.isBuilt)) {
       if (!description.mayChange && !isAwaited) return
       const id = JSON.stringify(index.identity)
       const build = this.#builds.get(id) ?? this.#build(index, copies).finally(() => this.#builds.delete(id))
       this.#builds.set(id, build)
-      const { rebuilds } = this.declaration
+      const { rebuilds } = this
       const { name } = index.identity
       if (copies.some((copy) => copy?.isRebuilding)) rebuilds.set(name, build)
       await build.finally(() => rebuilds.get(name) === build && rebuilds.delete(name))
@@ -238,7 +258,7 @@ export class RemoteIndexes {
     }
     if (!isFull) return
     await this.#send({ action: 'finish', index: referenceOf(index), source: index.source })
-    this.declaration.unconfirmed.delete(index.id)
+    this.#unconfirmed.delete(index.id)
   }
 
   async #build(index: DeclaredIndex, copies: readonly (StoredIndex | undefined)[]): Promise<void> {
@@ -299,6 +319,16 @@ export class RemoteIndexes {
   #send(request: object, options: ReadOptions = strong): Promise<Description> {
     return this.declaration.send(request, options)
   }
+}
+
+/** False if a record has no keys in an index, or the same ones as before. */
+export function mayAddKeys(before: readonly Uint8Array[], after: readonly Uint8Array[]): boolean {
+  return after.length > 0 && (before.length !== after.length || before.join(' ') !== after.join(' '))
+}
+
+/** An entry has the revision of its record, so each write of the record gives it a new name. */
+function nameOf(index: DeclaredIndex, entry: Entry): string {
+  return entry.revision + index.id + toLatin1(entry.key)
 }
 
 function matches(one: IndexIdentity, other: IndexIdentity): boolean {

@@ -12,14 +12,9 @@ import { encodeTuple, type TupleElement, tuplesEnd } from '@orbitkv/codecs'
 import { indexErrors } from '../index-errors.ts'
 import { checkOptions } from '../options.ts'
 import type { IndexKey, IndexKeyRange, KeyspaceDefinition, KeyspaceIndex } from './database-types.ts'
+import { entriesPerRecordMax, entryBytesMax } from './limits.ts'
 import { shown } from './schema.ts'
-import { checkBounds, checkLimit } from './typed-codec.ts'
-
-/** The engines' limit on a key. */
-export const entryBytesMax: number = 8 * 1024 + 64
-export const entriesPerRecordMax = 1000
-/** How many records are compared with an index whose function has the same source text as before. */
-export const sampledRecords = 32
+import { checkBounds, checkLimit } from './typed-rules.ts'
 
 /** What all writers of an index must agree on. */
 export interface IndexIdentity {
@@ -36,11 +31,11 @@ export function isSameIndex(one: IndexIdentity, other: IndexIdentity): boolean {
 type Codecs = Pick<KeyspaceDefinition<unknown, unknown>, 'key' | 'value'>
 
 export class DeclaredIndex {
-  readonly identity: IndexIdentity
+  declare readonly identity: IndexIdentity
   /** A hash of the function's source text. A new hash is only a reason to check, since a minifier also changes it. */
-  readonly source: number
+  declare readonly source: number
   /** Equal declarations of an index have the same id. */
-  readonly id: string
+  declare readonly id: string
   readonly #keyspace: string
   readonly #codecs: Codecs
   readonly #by: KeyspaceIndex<never, never>['by']

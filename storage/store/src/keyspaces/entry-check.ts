@@ -6,13 +6,9 @@
  * record that the transaction has written has both stored entries and new ones, and a loop can move it from one to the other.
  */
 
-import { MiB } from '@orbitkv/base'
 import { toLatin1 } from '@orbitkv/bytes/portable'
 import type { DeclaredIndex } from './declared-index.ts'
-
-/** A range remembers its first records, up to about this much memory. */
-const rememberedBytesMax = 8 * MiB
-const entryOverheadBytes = 128
+import { entryOverheadBytes, rememberedBytesMax } from './limits.ts'
 
 /** What a range reads. A `fixed` state does not change under it. */
 export type RangeSource = 'fixed' | 'live' | 'transaction'

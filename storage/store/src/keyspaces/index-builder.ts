@@ -27,10 +27,11 @@ import {
 } from '@orbitkv/engine'
 import { pause } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
-import { type DeclaredIndex, indexEntry, sampledRecords } from './declared-index.ts'
+import { type DeclaredIndex, indexEntry } from './declared-index.ts'
 import { type IndexRecord, indexChange } from './directory.ts'
 import { IndexWriter } from './index-writer.ts'
 import type { KeyspaceHost, NamedKeyspace } from './keyspaces.ts'
+import { sampledRecords } from './limits.ts'
 import { type StoreIndex, storedEntryOf } from './store-index.ts'
 
 /** Keys per slice, which takes about a millisecond. */

@@ -19,7 +19,7 @@ import {
 import { StoreBatch } from '../batch.ts'
 import { storeErrors } from '../errors.ts'
 import { kept } from '../kept-expiry.ts'
-import { checkFunction, checkKnownOptions, checkOptionNames, keepsExpiry, leaseOf, optionNames } from '../options.ts'
+import { checkFunction, checkKnownOptions, checkOptionNames, keepsExpiry, optionNames } from '../options.ts'
 import { toBytes } from '../reader.ts'
 import { StoreSnapshot } from '../snapshot.ts'
 import { expectedRevision } from '../transactions/condition.ts'
@@ -27,6 +27,7 @@ import { StoreTransaction } from '../transactions/transaction.ts'
 import { type ChangesOf, TypedTransaction } from '../transactions/typed-transaction.ts'
 import type { Transaction } from '../transactions/types.ts'
 import type { BatchBuilder, DeleteOptions, Durability, ExpiryOptions, Snapshot, Store, WriteOptions } from '../types.ts'
+import { leaseOf, writeOptionNames } from '../write-options.ts'
 import type { Write } from '../write-queue.ts'
 import type {
   DatabaseKeyspace,
@@ -158,14 +159,14 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   }
 
   async put(key: Key, value: Value, options: KeyspacePutOptions = {}): Promise<number> {
-    checkKnownOptions(options, optionNames.typedPut, 'put', this.#host.isStrict)
+    checkKnownOptions(options, writeOptionNames.typedPut, 'put', this.#host.isStrict)
     const change = this.#changes.put(key, value, options)
     return this.#host.commit([change], options, expectedRevision(options))
   }
 
   async delete(key: Key, options: DeleteOptions = {}): Promise<boolean> {
     this.#keyspaces.assertReadable()
-    checkKnownOptions(options, optionNames.delete, 'delete', this.#host.isStrict)
+    checkKnownOptions(options, writeOptionNames.delete, 'delete', this.#host.isStrict)
     return this.#host.remove(this.#deleteChange(key), options)
   }
 
@@ -201,7 +202,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   /** Checks the arguments of a merge, and returns the function that writes its result. */
   #merging(key: Key, change: (value: Value | undefined) => Value | undefined, options: MergeOptions): Merging<Value> {
     this.#keyspaces.assertReadable()
-    checkKnownOptions(options, optionNames.merge, 'merge', this.#host.isStrict)
+    checkKnownOptions(options, writeOptionNames.merge, 'merge', this.#host.isStrict)
     checkFunction(change, 'change')
     const expiry = options.ttl === undefined ? undefined : this.#host.expiry(options.ttl)
     const givenLease = options.lease === undefined ? undefined : leaseOf(options)

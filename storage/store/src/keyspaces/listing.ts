@@ -6,9 +6,7 @@ import { argumentErrors } from '../argument-errors.ts'
 import { checkOptionNames, checkOptions, optionNames } from '../options.ts'
 import type { TypedEntry } from './codec-types.ts'
 import type { PageCursor, TypedPage } from './database-types.ts'
-
-const defaultPageEntries = 100
-const deletesPerBatch = 256
+import { defaultPageEntries, deletesPerBatch } from './limits.ts'
 
 export interface ByteRange {
   readonly gt?: Uint8Array

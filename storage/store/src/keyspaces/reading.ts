@@ -7,7 +7,7 @@ import type { Pin } from '../history.ts'
 import type { ReadMeter } from '../read-meter.ts'
 import type { NamedKeyspace } from './keyspaces.ts'
 import { shown } from './schema.ts'
-import { badRecord } from './typed-codec.ts'
+import { badRecord } from './typed-rules.ts'
 import type { KeyspaceOptions, TypedEntry } from './types.ts'
 
 /** The state of the store that a reader sees. */

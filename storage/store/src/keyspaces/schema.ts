@@ -3,10 +3,7 @@
 import { isBytes, isPromise } from '@orbitkv/base'
 import { argumentErrors } from '../argument-errors.ts'
 import type { SchemaIssue, StandardSchema } from './codec-types.ts'
-
-/** The maximum number of issues in one error message. */
-const issuesMax = 3
-const shownCharsMax = 80
+import { issuesMax, shownCharsMax } from './limits.ts'
 
 /** Returns the schema's output for a value. Throws `store.invalid_value` with the key and the schema's issues. */
 export function validated<Value>(schema: StandardSchema<Value>, keyspace: string, key: unknown, value: Value): Value {

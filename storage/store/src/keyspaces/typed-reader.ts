@@ -20,7 +20,7 @@ import {
   stateOfRange,
   typedEntry,
 } from './reading.ts'
-import { encodedBounds } from './typed-codec.ts'
+import { encodedBounds } from './typed-rules.ts'
 import type { KeyspaceEntry, KeyspaceReads, TypedEntry, TypedRange } from './types.ts'
 
 export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {

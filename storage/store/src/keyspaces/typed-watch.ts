@@ -11,7 +11,7 @@ import type { KeyspaceChange, KeyspaceWatch, KeyspaceWatchOptions } from './data
 import { noKeyspace } from './keyspaces.ts'
 import { decodedKey, decodedValue, type Reading } from './reading.ts'
 import { shown } from './schema.ts'
-import { encodedWatch } from './typed-codec.ts'
+import { encodedWatch } from './typed-rules.ts'
 
 const watchOptions = ['key', 'prefix', 'range', 'from', 'signal']
 /** How often a reader looks for a keyspace that the writer has not created yet. */

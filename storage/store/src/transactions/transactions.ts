@@ -13,8 +13,9 @@
 import { assert, OrbitError, warnOnce } from '@orbitkv/base'
 import { type Change, Loads, latest, missed, noTiering } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
-import { checkFunction, checkKnownOptions, checkSignal, optionNames } from '../options.ts'
+import { checkFunction, checkKnownOptions, checkSignal } from '../options.ts'
 import type { Durability } from '../types.ts'
+import { writeOptionNames } from '../write-options.ts'
 import type { WritePath } from '../write-path.ts'
 import { ContestedKeys } from './contested-keys.ts'
 import { hashOf, ReadWriteSet } from './read-write-set.ts'
@@ -171,7 +172,7 @@ export class Transactions {
   #check<Result>(run: Run<Result>, options: TransactOptions): Call<Result> {
     this.#options.assertOpen()
     if (this.#runsAlone) throw storeErrors.inside_transaction()
-    checkKnownOptions(options, optionNames.transact, 'transact', this.#options.isStrict)
+    checkKnownOptions(options, writeOptionNames.transact, 'transact', this.#options.isStrict)
     const durability = this.#options.durabilityOf(options)
     const { attempts = defaultAttempts, readOnly = false, signal } = options
     const { attemptsMax, openMax } = transactionLimits

@@ -3,7 +3,7 @@
  * only the id that was sent with it, because an id marks a place at which a watch can resume.
  */
 
-import type { StreamEvent } from '../channel.ts'
+import type { StreamEvent } from './channel.ts'
 
 /** Returns a function that takes the next piece of a stream's text, and returns the events that this piece completes. */
 export function eventParser(): (text: string) => StreamEvent[] {

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { createParser } from 'eventsource-parser'
-import type { StreamEvent } from '../channel.ts'
+import type { StreamEvent } from './channel.ts'
 import { eventParser } from './event-stream.ts'
 
 const fields = ['data', 'data', 'event', 'id', 'retry', 'database', ' id', '']

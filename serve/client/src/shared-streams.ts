@@ -6,11 +6,12 @@
  * disturbs no other. A member that is not read leaves for a plain request, so it delays no other.
  */
 
-import { hasCode, MiB } from '@orbitkv/base'
+import { hasCode } from '@orbitkv/base'
 import { portableClock as clock, type Timer } from '@orbitkv/runtime/portable'
 import { sharedStreamsMax, sharedStreamsPath } from '@orbitkv/wire'
-import type { Request, StreamEvent } from '../channel.ts'
-import { clientErrors, ServerError } from '../errors.ts'
+import type { Request, StreamEvent } from './channel.ts'
+import { clientErrors, ServerError } from './errors.ts'
+import { mergeDelayMs, unreadCharsMax } from './limits.ts'
 
 type Events = AsyncGenerator<StreamEvent>
 
@@ -28,9 +29,6 @@ interface Member {
   wake?: () => void
 }
 
-const unreadCharsMax = 4 * MiB
-/** Changes within this time cost one new request. */
-const mergeDelayMs = 50
 const outputFrom = 'orbit-output-from'
 
 export class SharedStreams {

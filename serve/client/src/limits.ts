@@ -1,0 +1,73 @@
+/** The client's limits and delays. This file imports nothing, so that a bundler puts each value in the place of its name. */
+
+const KiB = 1024
+const MiB = 1024 * KiB
+const second = 1000
+const minute = 60 * second
+
+// ---- Calls
+
+export const timeoutMsMax: number = 5 * minute
+export const callsMax = 200_000
+export const lostRevisionsMax = 1024
+export const discoveryIntervalMs: number = 10 * second
+/**
+ * Extra time for which the server remembers a write for deduplication, in case a retry is delayed past its deadline.
+ */
+export const receiptMarginMs: number = 10 * second
+export const backoffMsMin = 5
+export const backoffMsMax = 500
+export const patientBackoffMsMax = 5000
+export const ttlMsMax: number = 100 * 365 * 86_400_000
+/** No call waits for the comparison of codecs, but `close` does. */
+export const describeMsMax = 1000
+
+// ---- Shared requests
+
+/** The limit on the weights in a batch. A heavier operation is sent alone, so that its rejection affects no other operation. */
+export const batchWeightMax: number = 256 * KiB
+/** A shard records the results of a batch again with each revision that it takes, so only 64 of its writes may need their own. */
+export const revisionWeight: number = 4 * KiB
+/** The bytes that a condition or operation weighs apart from its keys and value. */
+export const partWeight = 32
+/** The first half of this many callers or more can send their next calls before the others resume. */
+export const pausedMin = 16
+/** So many small writes fill half of a request. */
+export const queuedMax = 32
+
+// ---- Connections and streams
+
+/** Time is counted in ticks, so that a pause of this process is not mistaken for a silent node. */
+export const ticksPerTimeout = 4
+/** Frames are combined into one WebSocket message until it reaches this size. */
+export const messageBytes: number = 32 * KiB
+export const spareBytesMax: number = 512 * KiB
+export const upgradeDelayMsMin = 100
+export const upgradeDelayMsMax: number = 10 * second
+/** The idle timeout of a pooled connection. It is below the server's 30 s, so that the client closes first. */
+export const idleMsMax = 20_000
+export const heldCharsMax: number = 32 * MiB
+export const heartbeatMsMax: number = 5 * second
+export const unreadCharsMax: number = 4 * MiB
+/** Changes within this time cost one new request. */
+export const mergeDelayMs = 50
+
+// ---- Snapshots, ranges and indexes
+
+/** A failover can outlast one request's search for a whole snapshot. */
+export const searchesMax = 5
+/** How long a transaction waits for a snapshot of all shards if it reads only some, since one of the others may be down. */
+export const optionalSnapshotMs = 1000
+export const pageEntriesMax = 1000
+export const fixedScansMax = 3
+/** A step of a build ends with the record that reaches one of these limits. */
+export const stepEntriesMax = 500
+export const stepBytesMax: number = MiB
+export const buildPollMs = 10
+export const matchedBytesMax = 8_000_000
+
+// ---- The JSON forms
+
+/** Longer strings are sent as base64, whose size is predictable. JSON escapes can make a string six times as long. */
+export const plainCharsMax: number = 64 * 1024
+export const repeatedConditionsMax = 1000

@@ -1,0 +1,20 @@
+/** The limits of typed keyspaces. This file imports nothing, so that a bundler puts each value in the place of its name. */
+
+export const nameCharsMax = 255
+
+/** The maximum number of issues in one error message. */
+export const issuesMax = 3
+export const shownCharsMax = 80
+
+export const defaultPageEntries = 100
+export const deletesPerBatch = 256
+
+/** The engines' limit on a key. */
+export const entryBytesMax: number = 8 * 1024 + 64
+export const entriesPerRecordMax = 1000
+/** How many records are compared with an index whose function has the same source text as before. */
+export const sampledRecords = 32
+
+/** A range remembers its first records, up to about this much memory. */
+export const rememberedBytesMax: number = 8 * 1024 * 1024
+export const entryOverheadBytes = 128

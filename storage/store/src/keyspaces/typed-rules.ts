@@ -1,0 +1,197 @@
+/**
+ * The logic of typed keyspaces that does not need a store: option checks, encoding, ranges and counters. The client
+ * shares this code and also runs in browsers, so nothing here may import Node modules.
+ */
+
+import { messageOf, warnOnce } from '@orbitkv/base'
+import { type Codec, encodeExactly } from '@orbitkv/codecs'
+import { argumentErrors } from '../argument-errors.ts'
+import { checkFunction, checkKnownOptions, checkOptionNames, checkOptions, optionNames } from '../options.ts'
+import type { StandardSchema, TypedRange } from './codec-types.ts'
+import type { KeyspaceWatchOptions } from './database-types.ts'
+import { nameCharsMax } from './limits.ts'
+import { shown } from './schema.ts'
+
+export { isBuiltIn } from '@orbitkv/codecs'
+export { checkOptionNames, keepsExpiry, optionNames, warnOfUnknown } from '../options.ts'
+export { RetryQueues } from '../transactions/retry-queues.ts'
+export type {
+  KeepExpiryOption,
+  KeyspaceEntry,
+  KeyspaceOptions,
+  StandardSchema,
+  TypedEntry,
+  TypedRange,
+} from './codec-types.ts'
+export type * from './database-types.ts'
+export { shown, validated } from './schema.ts'
+export { type AnsweredLike, type AnyKeyspace, type EntryReads, type WithEntries, withEntries } from './with-entries.ts'
+export { argumentErrors }
+
+interface UncheckedOptions {
+  readonly key: unknown
+  readonly value: unknown
+  readonly schema?: Partial<StandardSchema<unknown>> | undefined
+  readonly indexes?: unknown
+}
+
+export function checkKeyspace(name: string, options: UncheckedOptions, isStrict = false): void {
+  checkKnownOptions(options, optionNames.keyspace, 'keyspace', isStrict)
+  const { key, value, schema, indexes } = options
+  if (schema !== undefined) checkFunction(schema?.['~standard']?.validate, "schema['~standard'].validate")
+  if (indexes !== undefined) checkOptions(indexes, 'indexes')
+  if (typeof name !== 'string' || name === '' || name.length > nameCharsMax) {
+    const expected = `a string of 1 to ${nameCharsMax} characters`
+    throw argumentErrors.bad_argument({ name: "a keyspace's name", expected, found: shown(name) })
+  }
+  for (const [which, codec] of Object.entries({ key, value })) {
+    if (isCodec(codec)) continue
+    throw argumentErrors.bad_argument({ name: which, expected: 'a codec', found: typeof codec })
+  }
+  for (const [index, definition] of Object.entries(indexes ?? {}))
+    checkIndex(`the index ${index} of ${name}`, definition, isStrict)
+}
+
+function checkIndex(name: string, definition: unknown, isStrict: boolean): void {
+  checkOptions(definition, name)
+  checkOptionNames(definition, optionNames.index, name, isStrict)
+  const { by, version = 1 } = Object(definition)
+  if (typeof by === 'function' && Number.isInteger(version) && version >= 1) return
+  const expected = 'an object with a function `by` and an optional positive integer `version`'
+  throw argumentErrors.bad_argument({ name, expected, found: shown(version) })
+}
+
+/** Warns if a keyspace's values were written with a codec that the declared one cannot be assumed to read. */
+export function checkValueCodec(keyspace: string, stored: string | undefined, declared: string): void {
+  if (stored === undefined || stored === declared || declared === 'bytes') return
+  if (stored === 'json' && declared === 'structured') return
+  const remedy = 'use that codec, or copy the values to a new keyspace'
+  warnOnce('ORBIT_CODEC_CHANGED', `the keyspace ${keyspace} has the value codec ${stored}, not ${declared}; ${remedy}`)
+}
+
+function isCodec(value: unknown): value is Codec<unknown> {
+  const { encode, decode } = (value ?? {}) as Partial<Codec<unknown>>
+  return typeof encode === 'function' && typeof decode === 'function'
+}
+
+export function encodedValue<Value>(
+  keyspace: string,
+  codec: Codec<Value>,
+  key: unknown,
+  value: Value,
+  isStrict = false,
+): Uint8Array | string {
+  try {
+    return isStrict ? encodeExactly(codec, value) : codec.encode(value)
+  } catch (cause) {
+    throw argumentErrors.invalid_value({ keyspace, key: shown(key), issue: messageOf(cause) }, cause)
+  }
+}
+
+export function badRecord(keyspace: string, key: string, cause: unknown): Error {
+  return argumentErrors.bad_record({ keyspace, key, problem: messageOf(cause) }, cause)
+}
+
+type EncodedBounds = { [Name in 'gt' | 'gte' | 'lt' | 'lte']?: Uint8Array }
+
+/** Checks a range and encodes its bounds. A prefix becomes two bounds. */
+export function encodedBounds<Key>(
+  codec: Codec<Key>,
+  options: TypedRange<Key>,
+  toBytes: (encoded: Uint8Array | string, name: string) => Uint8Array,
+): EncodedBounds {
+  checkOptions(options)
+  const { prefix, limit } = options
+  checkLimit(limit)
+  checkBounds(options, prefix)
+  const bounds: EncodedBounds = {}
+  for (const name of optionNames.bounds) {
+    const bound = options[name]
+    if (bound !== undefined) bounds[name] = toBytes(codec.encode(bound), name)
+  }
+  if (prefix === undefined) return bounds
+  if (codec.prefixEnd === undefined) {
+    throw argumentErrors.bad_range({ problem: `the key codec ${codec.name} does not support prefixes` })
+  }
+  const gte = toBytes(codec.encode(prefix as Key), 'prefix')
+  const lt = codec.prefixEnd(gte)
+  return lt === undefined ? { gte } : { gte, lt }
+}
+
+/** Encodes what a typed watch selects. */
+export function encodedWatch<Key>(
+  codec: Codec<Key>,
+  { key, prefix, range }: Pick<KeyspaceWatchOptions<Key>, 'key' | 'prefix' | 'range'>,
+  toBytes: (encoded: Uint8Array | string, name: string) => Uint8Array,
+  isStrict = false,
+): { key?: Uint8Array | string; range?: EncodedBounds } {
+  checkOptionNames(range, optionNames.bounds, 'the range of a watch', isStrict)
+  const bounds = encodedBounds(codec, { ...range, ...(prefix !== undefined && { prefix }) }, toBytes)
+  return {
+    ...((prefix ?? range) !== undefined && { range: bounds }),
+    ...(key !== undefined && { key: codec.encode(key) }),
+  }
+}
+
+export function checkLimit(limit: number | undefined): void {
+  if (limit === undefined || (Number.isInteger(limit) && limit >= 0)) return
+  throw argumentErrors.bad_range({ problem: `limit is ${limit}: it must be a non-negative integer` })
+}
+
+export function checkBounds({ gt, gte, lt, lte }: Omit<TypedRange<unknown>, 'prefix'>, prefix: unknown): void {
+  const isBounded = [gt, gte, lt, lte].some((bound) => bound !== undefined)
+  if (prefix !== undefined && isBounded) {
+    throw argumentErrors.bad_range({ problem: 'prefix and bounds cannot both be given' })
+  }
+  if (gt !== undefined && gte !== undefined)
+    throw argumentErrors.bad_range({ problem: 'gt and gte cannot both be given' })
+  if (lt !== undefined && lte !== undefined)
+    throw argumentErrors.bad_range({ problem: 'lt and lte cannot both be given' })
+}
+
+/**
+ * A `merge` function returns this to delete its record. Its type is `undefined`, which is what a merge then resolves to, so
+ * that it fits every function type that programs have declared for a merge.
+ *
+ * @example
+ * import { deleteRecord } from 'orbitkv'
+ *
+ * await users.merge('ann', (user) => (user?.credit === 0 ? deleteRecord : user))
+ */
+export const deleteRecord = Symbol.for('orbitkv.deleteRecord') as unknown as undefined
+
+/** Computes a counter's next value. For a new counter without `by`, the codec decides between number and bigint. */
+export function sumOf<Value>(
+  keyspace: string,
+  codec: Codec<Value>,
+  key: unknown,
+  value: unknown,
+  by: number | bigint | undefined,
+): number | bigint {
+  const details = { keyspace, key: shown(key) }
+  const startsAsBigint = (): boolean =>
+    by === undefined ? !canEncode(codec, 1) && canEncode(codec, 1n) : typeof by === 'bigint'
+  if (typeof value === 'bigint' || (value === undefined && startsAsBigint())) {
+    const step = by ?? 1n
+    if (typeof step === 'bigint') return (value ?? 0n) + step
+    throw argumentErrors.not_a_number({ ...details, found: 'a bigint', by: String(by) })
+  }
+  const from = value ?? 0
+  const step = by ?? 1
+  if (typeof from !== 'number' || typeof step !== 'number') {
+    throw argumentErrors.not_a_number({ ...details, found: typeof value, by: String(by ?? 1) })
+  }
+  const sum = from + step
+  const isExact = !Number.isInteger(from) || !Number.isInteger(step) || Number.isSafeInteger(sum)
+  if (!isExact) throw argumentErrors.counter_too_large({ ...details, max: Number.MAX_SAFE_INTEGER })
+  return sum
+}
+
+function canEncode(codec: Codec<unknown>, value: unknown): boolean {
+  try {
+    codec.encode(value)
+    return true
+  } catch {
+    return false
+  }
+}
