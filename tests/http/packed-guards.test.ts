@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import type { RequestRecord } from '@orbitkv/access'
 import { MiB } from '@orbitkv/base'
-import { openShards, serve, until } from '@orbitkv/http/suite'
+import { collect, openShards, serve, until } from '@orbitkv/http/suite'
 import { Intake } from '@orbitkv/routing'
 import { asDatabase, type ConnectOptions, connect, u64, utf8 } from 'orbitkv/client'
 
@@ -37,7 +37,7 @@ async function start(t: TestContext, clusterVersion: number, settings: Parameter
       increment: () => counts.increment('a'),
       merge: () => texts.merge('old', () => value),
       transaction: () => db.transact(async (tx) => tx.put('a3', `${await tx.get('a1')}${await tx.get('a2')}${value}`)),
-      'transaction with a range': () => db.transact((tx) => Array.fromAsync(counts.in(tx).range())),
+      'transaction with a range': () => db.transact((tx) => collect(counts.in(tx).range())),
     }
     return { db, texts, calls }
   }

@@ -45,7 +45,7 @@ test('each call takes as few requests as it can, and none leaves a receipt', asy
     })
   const total = () =>
     db.transact(async (tx) => {
-      const entries = await Array.fromAsync(counts.in(tx).range())
+      const entries = await collect(counts.in(tx).range())
       counts.in(tx).put('total', entries.length + (await counts.in(tx).get('a'))!)
     })
   const calls: [string, () => Promise<unknown>, string[]][] = [
@@ -76,7 +76,7 @@ test("a transaction's range takes the snapshots that it lacks, and keeps those t
     db.transact(async (tx) => {
       await counts.in(tx).get('a')
       if (seen.length === 0) await counts.batch().put('a', 10).put('b', 20).commit()
-      seen.push(await Array.fromAsync(counts.in(tx).range(), ({ value }) => value))
+      seen.push((await collect(counts.in(tx).range())).map(({ value }) => value))
     })
   assert.deepEqual((await requestsOf(run)).slice(0, 3), [read, 'transaction', scan])
   assert.deepEqual(seen, [
