@@ -19,7 +19,7 @@ import { type EncodedEvent, EventStreams } from './event-streams.ts'
 import { parseJson, parseQuery, percentDecode, validate } from './input.ts'
 import type { Login } from './login.ts'
 import { type ApiRequest, type EventSource, type Route, rawBody } from './route.ts'
-import { hasLongList, stringifyInSlices } from './slices.ts'
+import { encodeInSlices, hasLongList } from './slices.ts'
 
 export interface Incoming {
   readonly method: string
@@ -330,8 +330,9 @@ function handle(route: Route, request: ApiRequest, record: RequestRecord | undef
     if ('events' in reply) return reply
     const { status = 200 } = reply
     if (!('json' in reply)) return { status, body: reply.bytes }
-    const text = hasLongList(reply.json) ? stringifyInSlices(reply.json, request.slice) : JSON.stringify(reply.json)
-    return andThen(text, (json) => ({ status, body: `${json}\n` }))
+    if (!hasLongList(reply.json)) return { status, body: `${JSON.stringify(reply.json)}\n` }
+    request.replyHeaders['content-type'] ??= 'application/json'
+    return encodeInSlices(reply.json, request.slice).then((body) => ({ status, body }))
   })
 }
 

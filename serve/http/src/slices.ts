@@ -23,22 +23,26 @@ export function hasLongList(json: unknown): json is Record<string, unknown> {
   return Object.values(json).some((value) => Array.isArray(value) && value.length > partLength)
 }
 
-/** Produces the same text as `JSON.stringify`. It concatenates, because each `join` would copy the whole text. */
-export async function stringifyInSlices(json: Record<string, unknown>, slice: TimeSlice): Promise<string> {
-  let members = ''
+/** Returns the bytes of `JSON.stringify` and a line feed. One long string would be copied three more times on its way to the socket. */
+export async function encodeInSlices(json: Record<string, unknown>, slice: TimeSlice): Promise<Buffer> {
+  const parts: string[] = []
   for (const [name, value] of Object.entries(json)) {
-    const text = Array.isArray(value) ? await stringifyList(value, slice) : JSON.stringify(value)
-    if (text !== undefined) members += `${members && ','}${JSON.stringify(name)}:${text}`
+    const texts = Array.isArray(value) ? await stringifyList(value, slice) : [JSON.stringify(value)]
+    if (texts[0] !== undefined) parts.push(`${parts.length === 0 ? '{' : ','}${JSON.stringify(name)}:`, ...texts)
   }
-  return `{${members}}`
+  parts.push('}\n')
+  const bytes = Buffer.allocUnsafe(parts.reduce((sum, part) => sum + Buffer.byteLength(part), 0))
+  let end = 0
+  for (const part of parts) end += bytes.write(part, end)
+  return bytes
 }
 
-async function stringifyList(list: readonly unknown[], slice: TimeSlice): Promise<string> {
-  let parts = ''
+async function stringifyList(list: readonly unknown[], slice: TimeSlice): Promise<string[]> {
+  const parts = ['[']
   for (let start = 0; start < list.length; start += partLength) {
     const part = JSON.stringify(list.slice(start, start + partLength)).slice(1, -1)
-    parts += `${parts && ','}${part}`
+    parts.push(start === 0 ? '' : ',', part)
     if (slice.isOver(part.length, partLength)) await slice.next()
   }
-  return `[${parts}]`
+  return [...parts, ']']
 }
