@@ -212,5 +212,9 @@ function readEscaped(source: Uint8Array): Uint8Array {
   at = end + 1
   // On a Buffer, `source.slice` would return a view instead of a copy.
   const bytes: Uint8Array = Uint8Array.prototype.slice.call(source, start, end)
-  return hasZeros ? bytes.filter((_, offset) => bytes[offset - 1] !== 0) : bytes
+  if (!hasZeros) return bytes
+  // `filter` would take over ten times as long.
+  let to = 0
+  for (let from = 0; from < bytes.length; from += bytes[from] ? 1 : 2) bytes[to++] = bytes[from]
+  return bytes.slice(0, to)
 }
