@@ -325,6 +325,29 @@ test('a late copy of a request runs none of the writes that the shard has left t
   assert.equal(await counts.get('a'), 7n)
 })
 
+test('a write beside a very long number takes effect once although its reply is lost and its retry is refused', async (t) => {
+  const { db, server } = await start(t)
+  const counts = db.keyspace('counts', { key: utf8, value: structured<bigint>() })
+  await counts
+    .batch()
+    .put('{a}long', 10n ** 5000n)
+    .put('{a}short', 0n)
+    .commit()
+  let asked = 0
+  t.mock.getter(server.access.rates, 'isOn', () => true)
+  const { mock } = t.mock.method(server.access.rates, 'admit', () => undefined)
+  const restore = interceptRequests(t, db, async (send) => {
+    await send()
+    restore()
+    const refusal = { what: 'commands', metered: 'user', waitMs: 1 }
+    mock.mockImplementation((() => (++asked === 2 ? refusal : undefined)) as never)
+    throw clientErrors.connection_lost({ url: 'the server', reason: 'a test' })
+  })
+  const [, short] = await Promise.all([counts.increment('{a}long'), counts.increment('{a}short')])
+  assert.deepEqual([short, await counts.get('{a}short')], [1n, 1n])
+  assert.ok(asked > 2)
+})
+
 test('close waits for the writes that wait for their turn', async (t) => {
   const { db } = await start(t)
   const writes = [db.put('a', '1'), db.batch().put('a', '2').commit(), db.delete('a')]

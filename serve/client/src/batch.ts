@@ -180,7 +180,8 @@ export class Batch {
         else if (error.code !== 'kv.reply_too_large') {
           const refusal = new ServerError(error)
           const isOfRequest = /^kv\.(condition_failed|spans_shards|long_counter)$/.test(error.code)
-          if (isRepeatable && mayHaveRun(refusal)) failure = refusal
+          // A refusal says nothing about an earlier attempt, so such a write must not be sent in another form.
+          if ((isRepeatable && mayHaveRun(refusal)) || (attempt.isInDoubt && wasNotRun(refusal))) failure = refusal
           else if (wasNotRun(refusal) || isOfRequest) failure ??= refusal
           else this.#take(open[at]!)?.reject(refusal)
         }
