@@ -21,7 +21,7 @@ export function openWebSocket(url: string, { authorization }: SocketOptions, eve
   socket.onclose = ({ code, reason }) => events.onClose(code, reason)
   return {
     send(message) {
-      socket.send(message)
+      socket.send(message as Uint8Array<ArrayBuffer>)
       return false
     },
     hold() {},
@@ -45,7 +45,13 @@ export function fetchHttp(): HttpStack {
       // Subscriptions stop sharing after a redirect, so it must not look like an outage.
       const redirect = url === sharedStreamsPath ? 'manual' : 'error'
       const response = await inTime(
-        fetch(origin + url, { method, headers, body: body ?? null, signal, redirect }),
+        fetch(origin + url, {
+          method,
+          headers,
+          body: (body ?? null) as string | Uint8Array<ArrayBuffer> | null,
+          signal,
+          redirect,
+        }),
       ).catch((cause: unknown) => {
         // fetch does not report whether the request was sent. That matters only for a request that may write.
         throw clientErrors[method === 'GET' ? 'unreachable' : 'connection_lost'](
