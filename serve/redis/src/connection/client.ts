@@ -98,6 +98,9 @@ export class Client implements Session, GateClient, ReplySlotClient {
   deferred: Arguments | undefined
   retry: Session['retry']
   reportsLoads = false
+  /** On a lane: how many commands have begun, and the numbers of those that must not write (workers/withdrawals.ts). */
+  commandCount = 0
+  withdrawn: Set<number> | undefined
   /** The unfinished rounds of server/load-ahead.ts. */
   loadRounds = 0
   lockWait: LockWait | undefined

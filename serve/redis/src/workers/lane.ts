@@ -7,7 +7,7 @@
  */
 
 import { assert } from '@orbitkv/base'
-import type { Connection } from '@orbitkv/runtime'
+import { type Connection, realRandomUint32 } from '@orbitkv/runtime'
 import type { Sink } from '../connection/reply-slot.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { Copier } from '../protocol/copier.ts'
@@ -54,6 +54,8 @@ export const laneBytesMax = 4 * 1024 * 1024
 const headerBytes = 16
 
 export class Lane {
+  /** It is only compared, so its randomness changes no simulation. */
+  readonly name: string = `${realRandomUint32()}-${realRandomUint32()}`
   readonly #connection: LaneConnection
   readonly #host: LaneHost
   readonly #scanner = new ReplyScanner()
@@ -63,6 +65,7 @@ export class Lane {
   #senders: unknown[] = []
   /** The index of the oldest waiting sink. */
   #first = 0
+  #answeredCount = 0
   #buffer = new Uint8Array(initialBufferBytes)
   #used = 0
   #isSending = false
@@ -94,6 +97,14 @@ export class Lane {
 
   hasCommandOf(sender: unknown): boolean {
     return this.#senders.includes(sender, this.#first)
+  }
+
+  /** The numbers of the sender's unanswered commands. The lane's first command has number 1. */
+  numbersOf(sender: unknown): number[] {
+    const numbers: number[] = []
+    for (let at = this.#first; at < this.#senders.length; at++)
+      if (this.#senders[at] === sender) numbers.push(this.#answeredCount + at - this.#first + 1)
+    return numbers
   }
 
   /** Whether it has an unanswered command of a client whose connection was reset. */
@@ -227,6 +238,7 @@ export class Lane {
 
   #next(): void {
     this.#first++
+    this.#answeredCount++
     // Compact only once half of the array is consumed, which keeps the amortized cost constant.
     if (this.#first < 1024 && this.#first < this.#sinks.length) return
     if (this.#first * 2 < this.#sinks.length) return

@@ -64,6 +64,8 @@ export class Lanes implements LaneHost {
   readonly #pools = new WeakMap<Lane, Pool>()
   readonly #private = new Map<Client, Map<number, PrivateLane>>()
   #dedicated: Lane[] = []
+  /** By target. */
+  readonly #forWithdrawals = new Map<number, Lane>()
   readonly #withCommands = new Set<Lane>()
   /** The lanes that have yet to ask for reports of waits, which needs cluster version 3. */
   readonly #unreported = new WeakSet<Lane>()
@@ -87,6 +89,10 @@ export class Lanes implements LaneHost {
 
   get hasFifthVersion(): boolean {
     return (this.#options.placement.router?.clusterVersion ?? 0) >= clusterVersions.fifth
+  }
+
+  get #hasEighthVersion(): boolean {
+    return (this.#options.placement.router?.clusterVersion ?? clusterVersions.eighth) >= clusterVersions.eighth
   }
 
   /** Whether a command run directly on the shard could overtake one that the client has forwarded to it. */
@@ -141,7 +147,8 @@ export class Lanes implements LaneHost {
   }
 
   #askForLoads(lane: Lane): void {
-    if (this.hasThirdVersion && this.#unreported.delete(lane)) lane.sendWords([laneCommand, 'LOADS'], discardReply)
+    if (!this.hasThirdVersion || !this.#unreported.delete(lane)) return
+    lane.sendWords([laneCommand, 'LOADS', ...(this.#hasEighthVersion ? [lane.name] : [])], discardReply)
   }
 
   /**
@@ -216,6 +223,23 @@ export class Lanes implements LaneHost {
   forget(client: Client): void {
     for (const { lane } of this.#private.get(client)?.values() ?? []) lane.close()
     this.#private.delete(client)
+    if (client.wasReset && client.writesSent > 0 && this.#hasEighthVersion && !this.#isClosed) this.#withdraw(client)
+  }
+
+  /** The message needs a lane of its own, since the client's may be held up. See withdrawals.ts. */
+  #withdraw(client: Client): void {
+    for (const [key, { lanes }] of this.#shared) {
+      for (const lane of key >= 0 ? lanes : []) {
+        const numbers = lane.numbersOf(client)
+        if (numbers.length === 0) continue
+        const target = Math.floor(key / laneModeCount)
+        if (this.#forWithdrawals.get(target)?.isClosed !== false)
+          this.#forWithdrawals.set(target, this.dedicated(target))
+        this.#forWithdrawals
+          .get(target)!
+          .sendWords([laneCommand, 'WITHDRAW', lane.name, ...numbers.map(String)], discardReply)
+      }
+    }
   }
 
   close(): void {

@@ -1,20 +1,29 @@
-/** What becomes of a write whose client leaves while it waits. Node a leads the shard of `s`, and node b that of `t`. */
+/** What becomes of a write whose client leaves while it waits. Node a leads the shard of `s`, and node b that of `t` and `a`. */
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
+import { injectMisses } from '@orbitkv/engine/suite'
 import { slotOf } from '@orbitkv/routing'
+import type { TestClient } from '../server/server-suite.ts'
 import { TestCluster } from './cluster-suite.ts'
+import { startTestWorkers } from './workers-suite.ts'
+
+const otherOfB = 'a'
+
+function end({ connection }: TestClient, way: string): void {
+  const served = Object(connection).peer
+  const { onClose } = served
+  if (way === 'reset') {
+    served.onClose = () => onClose(new Error('the connection was reset'))
+    served.destroy()
+  } else connection.end()
+}
 
 async function start(t: TestContext, node: string) {
   const cluster = await TestCluster.start(t)
   const [leaving, onA, onB] = [await cluster.connect(node), await cluster.connect('a'), await cluster.connect('b')]
   async function leave(way: string): Promise<void> {
-    const served = Object(leaving.connection).peer
-    const { onClose } = served
-    if (way === 'reset') {
-      served.onClose = () => onClose(new Error('the connection was reset'))
-      served.destroy()
-    } else leaving.connection.end()
+    end(leaving, way)
     await cluster.pass(10)
   }
   function lock(leader: string, shard: number, key: string): () => void {
@@ -43,6 +52,40 @@ for (const way of ['close', 'reset']) {
       assert.equal(staying.received, ':1\r\n:2\r\n')
     })
   }
+
+  for (const commands of [
+    'SET t old',
+    'MULTI\r\nSET t old\r\nEXEC',
+    `EVAL "return redis.call('SET', KEYS[1], 'old')" 1 t`,
+  ]) {
+    test(`${commands.split(/\s/)[0]} that waits behind another forwarded command ${outcome}`, async (t) => {
+      const { cluster, leaving, onB, leave, lock } = await start(t, 'c')
+      const staying = await cluster.connect('c')
+      await staying.say(`RPUSH ${otherOfB} 1\r\n`, 100)
+      const unlock = lock('b', 1, otherOfB)
+      await staying.say(`RPUSH ${otherOfB} 2\r\n`, 10)
+      await leaving.say(`${commands}\r\n`, 100)
+      staying.send(`RPUSH ${otherOfB} 3\r\n`)
+      await leave(way)
+      assert.equal(await onB.say('GET t\r\n', 100), '$-1\r\n')
+      unlock()
+      await cluster.pass(200)
+      assert.equal(await onB.say('GET t\r\n', 100), expected)
+      assert.equal(staying.received, ':2\r\n:3\r\n')
+    })
+  }
+
+  test(`a write that waits for the disk of another worker ${outcome}`, async (t) => {
+    const workers = await startTestWorkers()
+    t.after(() => workers.close())
+    const [leaving, staying, key] = [await workers.connect(0), await workers.connect(0), workers.keyOf(1)]
+    await staying.call('SET', workers.keyOf(1, 'other'), 'x')
+    injectMisses(workers.stores[1], { seed: 1, share: 0, clock: workers.clock, delayMsMax: 500 }).readsUntilMiss = 0
+    assert.equal(await leaving.say(`APPEND ${key} old\r\n`, 10), '')
+    end(leaving, way)
+    await workers.pass(1000)
+    assert.equal(await staying.call('GET', key), expected)
+  })
 
   test(`a write that waits for a lock of its own server ${outcome}`, async (t) => {
     const { cluster, leaving, onB, leave, lock } = await start(t, 'b')
