@@ -121,3 +121,17 @@ test('a write across shards that has yet to lock a key does not overwrite it aft
   await cluster.pass(200)
   assert.equal(await onA.say('MGET s t\r\n', 200), '*2\r\n$-1\r\n$3\r\nnew\r\n')
 })
+
+test('writes whose clients were reset while they waited for a lock do not keep it from the next write', async (t) => {
+  const { cluster, onB, lock } = await start(t, 'b')
+  const unlock = lock('b', 1, 't')
+  for (let count = 0; count < 20; count++) {
+    const leaving = await cluster.connect('b')
+    await leaving.say('SET t old\r\n', 10)
+    end(leaving, 'reset')
+  }
+  assert.equal(await onB.say('GETSET t new\r\n', 10), '')
+  unlock()
+  await cluster.pass(100)
+  assert.equal(onB.received, '$-1\r\n')
+})
