@@ -43,7 +43,10 @@ export function waitsForLocks(
   if (!isOfAllKeys && locks.isFree(slots, keys)) return false
   const wait: LockWait = { locks, slots, state: 'missed', release: () => {} }
   const granted = (unlock: Unlock | undefined): void => {
-    if (client.isClosed) return unlock?.()
+    if (client.isClosed) {
+      unlock?.()
+      return
+    }
     const timer = clock.after(turnMsMax, () => {
       wait.state = 'missed'
       unlock?.()
