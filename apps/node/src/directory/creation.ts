@@ -22,12 +22,18 @@ export function keyAgainstCreation({ get }: Configuration): ConfigPath | undefin
 export function assertMayCreate(config: Configuration): void {
   const setting = keyAgainstCreation(config)
   const path = config.get('persistence.mmap.data_dir')
+  if (setting === undefined || isStore(path)) return
   let configured = config.effective('persistence.mmap.data_dir')
   while (configured.origin.kind === 'flag' && configured.replaced !== undefined) configured = configured.replaced
   // The setting is about the configured directory, and not about another one that --data names.
-  const isOther = configured.origin.kind !== 'default' && resolve(String(configured.value)) !== resolve(path)
-  if (setting === undefined || isOther) return
+  if (configured.origin.kind !== 'default' && resolve(String(configured.value)) !== resolve(path)) return
+  // A server may get its directory from a flag or a variable too. It does not if the one that they replace has a store.
+  while (configured.origin.kind === 'environment' && configured.replaced !== undefined) configured = configured.replaced
+  if (isStore(String(configured.value))) return
+  throw cliErrors.store_required({ path, setting })
+}
+
+function isStore(path: string): boolean {
   const disk = realDisk()
-  if (!hasStore(disk, path) && !disk.exists(`${path}/${shardsFileName}`) && !isClusterNode(path))
-    throw cliErrors.store_required({ path, setting })
+  return hasStore(disk, path) || disk.exists(`${path}/${shardsFileName}`) || isClusterNode(path)
 }
