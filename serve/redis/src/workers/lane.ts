@@ -29,6 +29,9 @@ export class NotRun extends Error {
   override readonly message = 'the shard has no reachable leader'
 }
 
+/** A lane was closed to drop the commands of a client that was reset. Those of all others are sent again. */
+export class Displaced extends NotRun {}
+
 /** A leader that has stepped down sends this byte instead of a reply. It runs no further commands from the lane. */
 export const steppedDownByte = 0
 /** Sent before a reply that waits for the disk, for locks or for other shards, if the opener has asked for it. */

@@ -16,7 +16,7 @@ import type { Client } from '../connection/client.ts'
 import { type LaneMode, laneModeCount, laneModeOf } from '../connection/reply-slot.ts'
 import { integerOf } from '../protocol/reply-reader.ts'
 import { Gather } from './gather.ts'
-import { discardReply, Lane, type LaneHost, NotRun } from './lane.ts'
+import { Displaced, discardReply, Lane, type LaneHost } from './lane.ts'
 import { laneCommand } from './lane-command.ts'
 import { MessageBacklog } from './message-backlog.ts'
 import type { Placement } from './placement.ts'
@@ -136,8 +136,7 @@ export class Lanes implements LaneHost {
     const waitMs = placement.workers.includes(target) ? limits.clusterTimeoutMs : openMsMax
     const connection = placement.connect(target, waitMs)
     const lane = new Lane(connection, this)
-    // The forwarder sends the commands of the other clients again.
-    if (target >= 0) connection.onRetry = () => lane.hasAbandonedCommand && lane.close(new NotRun())
+    if (target >= 0) connection.onRetry = () => lane.hasAbandonedCommand && lane.close(new Displaced())
     switchMode(lane, defaultMode, mode)
     if (target >= 0) this.#unreported.add(lane)
     this.#askForLoads(lane)

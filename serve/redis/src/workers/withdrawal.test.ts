@@ -32,6 +32,20 @@ async function start(t: TestContext, node: string) {
   return { cluster, leaving, onA, onB, leave, lock }
 }
 
+test('a reset does not drop the waiting write of another client that has closed', async (t) => {
+  const { cluster, leaving, onB, leave } = await start(t, 'c')
+  const closing = await cluster.connect('c')
+  cluster.depose(1)
+  await closing.say('SET t closed\r\n', 10)
+  Object(closing.connection).peer.destroy()
+  await leaving.say(`SET ${otherOfB} reset\r\n`, 10)
+  await leave('reset')
+  await cluster.pass(200)
+  cluster.elect(1, 'b')
+  await cluster.pass(500)
+  assert.equal(await onB.say(`MGET t ${otherOfB}\r\n`, 100), '*2\r\n$6\r\nclosed\r\n$-1\r\n')
+})
+
 for (const way of ['close', 'reset']) {
   const outcome = `${way === 'close' ? 'runs' : 'does not run'} after a ${way}`
   const expected = way === 'close' ? '$3\r\nold\r\n' : '$-1\r\n'
