@@ -42,7 +42,7 @@ for (const rules of [{}, { strict: false, exclusive: undefined, shared: undefine
         [
           (ctx) => send(ctx, 'first').then(() => send(ctx, 'paid').catch(() => send(ctx, 'undone', 'hold'))),
           ['undone'],
-          'done',
+          'cancelled',
         ],
         [
           (ctx) => send(ctx, 'first').then(() => Promise.all([send(ctx, 'x'), send(ctx, 'y', 'hold')])),
@@ -54,7 +54,7 @@ for (const rules of [{}, { strict: false, exclusive: undefined, shared: undefine
             for (const word of ['first', 'first', 'third']) await send(ctx, word).catch(String)
           },
           [],
-          'done',
+          'cancelled',
         ],
       ]
       for (const [code, sequel, status] of programs) {
@@ -139,6 +139,7 @@ test('a run that is cancelled during its first call does no further work, howeve
     (ctx) => ctx.state.n++,
     (ctx) => ctx.step('pay', () => work('paid'), { cancellable: false }),
     () => assert.fail('sold out'),
+    (ctx) => send(ctx, 'second').catch(() => ctx.state.n++),
   ]
   for (const sequel of sequels) {
     const busy = gate()
@@ -165,6 +166,16 @@ test('a method can cancel a run that awaits its first call, and start another un
   busy.open()
   await world.pass(100)
   assert.deepEqual([refusal, (await find())?.result], [undefined, 'new'])
+})
+
+test('ctx.runs leaves out a run that was cancelled during its first call', async (t) => {
+  const { world, start, call, outside, send } = await open(t, { reentrant: true })
+  const busy = gate()
+  outside.busy = busy.opened
+  await start((ctx) => send(ctx, 'first'))
+  const count = () => call('plain', (ctx) => ctx.runs().length)
+  assert.deepEqual([await count(), await world.actors.runs.cancel(job), await count()], [1, true, 0])
+  busy.open()
 })
 
 test('while a node of an earlier release may take a run over, a cancellation during its first call ends it at once', async (t) => {

@@ -4,6 +4,7 @@ import { storedAsJson } from '../api/codec.ts'
 import type { FoundRun, RunInfo, StepInfo } from '../api/types.ts'
 import type { ActorAddress } from '../storage/keys.ts'
 import type { Records, Run, Stored } from '../storage/records.ts'
+import { isCancelledEarly } from './run-states.ts'
 
 const previewChars = 200
 
@@ -13,9 +14,11 @@ export function describeRuns(records: Records, address: ActorAddress, runsMax: n
     key,
     header,
   }))
-  return runs.map(({ key, header }) =>
-    describeRun(records, address, key.toString('utf8', address.prefix.length), header, stepsMax),
-  )
+  return runs
+    .filter(({ header }) => !isCancelledEarly(header))
+    .map(({ key, header }) =>
+      describeRun(records, address, key.toString('utf8', address.prefix.length), header, stepsMax),
+    )
 }
 
 export function describeRun(records: Records, address: ActorAddress, id: string, run: Run, stepsMax: number): RunInfo {

@@ -47,6 +47,16 @@ export function phaseOf({ isCancelled, cancelled, isCancelledAgain }: Run): RunP
   return isCancelled ? 'cancelling' : 'active'
 }
 
+/** Whether the run was cancelled before its first entry, and still has none. It lasts only for its nested calls, and commits nothing. */
+export function isCancelledWithoutEntry({ callsBeforeCancel, stepCount, failure }: Run): boolean {
+  return callsBeforeCancel !== undefined && stepCount === 0 && failure === undefined
+}
+
+/** Whether such a run has yet to be told. A new run may replace it. */
+export function isCancelledEarly(run: Run): boolean {
+  return isCancelledWithoutEntry(run) && phaseOf(run) === 'cancelling'
+}
+
 /** Returns the members of a run's header that store its next phase. `told` names the entries that `tell` fails. */
 export function runAfter(run: Run, event: RunEvent, told = run.cancelled): Partial<Run> {
   const phase = next(transitions.run, phaseOf(run), event)

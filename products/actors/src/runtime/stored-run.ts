@@ -29,7 +29,7 @@ import { isExclusiveRun } from './exclusive-queue.ts'
 import { senderOfChildEnd, wakeNextInQueue } from './exclusive-runs.ts'
 import { interruptions, OpenEntries, type StepFilter } from './open-entries.ts'
 import { addFinishedRun, deleteFinishedRuns, relist } from './run-index.ts'
-import { phaseOf, type RunPhase, runAfter } from './run-states.ts'
+import { isCancelledEarly, phaseOf, type RunPhase, runAfter } from './run-states.ts'
 import { digestOfReads } from './stale-retries.ts'
 
 type NewRun = Pick<
@@ -196,13 +196,8 @@ export class StoredRun {
     return this.phase === 'cancelling' && !this.entries.isShielded
   }
 
-  /**
-   * Whether it was cancelled before its first entry, and has yet to be told. It lasts only so that it can compensate for its nested calls.
-   * If its method ends instead, it counts as cancelled and commits nothing.
-   */
   get isCancelledEarly(): boolean {
-    const { callsBeforeCancel, stepCount, failure } = this.header
-    return this.phase === 'cancelling' && callsBeforeCancel !== undefined && stepCount === 0 && failure === undefined
+    return isCancelledEarly(this.header)
   }
 
   /** Whether no turn has continued the run since it had this header, and none is due. */

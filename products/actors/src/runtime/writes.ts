@@ -15,6 +15,7 @@ import type { Attempt } from './attempt.ts'
 import { addChanges, deleteActor } from './effects.ts'
 import { assertSendable, type Environment, hasFormat4 } from './environment.ts'
 import type { Guard, Job } from './job.ts'
+import { isCancelledWithoutEntry } from './run-states.ts'
 import { type Advance, StoredRun } from './stored-run.ts'
 import type { ShardTurn } from './turn.ts'
 
@@ -45,7 +46,7 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: ShardTurn | undef
   const isRead = state === undefined && effects === undefined && !deletesActor && !turn?.hasCalled
   const batch = batchOf(environment, job)
   const run = job.run && StoredRun.find(environment, batch, attempt.activation.address, job.run.id)
-  if (run?.isCancelledEarly) throw run.cancellation
+  if (run !== undefined && isCancelledWithoutEntry(run.header)) throw run.cancellation
   if (!(isRead && attempt.isOnlyCopy)) guard?.recordResult(batch, result, isRead)
   else if (guard !== undefined) environment.order.onUnrecorded(guard.identity)
   write(attempt, batch, turn, outcome)
