@@ -343,6 +343,8 @@ for (const [side, better] of [
         const order = { ...first, id }
         await orders.fill({ ...order, quantity: '1' })
         for (const ticks of limits) await orders.amend({ ...order, price: priceAt(ticks) })
+        // Changes of the quantity alone allow no further price.
+        if (limits.length === 0) for (const quantity of ['12', '9']) await orders.amend({ ...order, quantity })
         if (end !== 'open') await orders.cancel(order)
         if (end === 'archived') await orders.archiveNow()
         const fill = { ...order, quantity: '2', price: priceAt(worst) }

@@ -19,7 +19,6 @@ import {
   lengthOf,
   offsets,
   priceScaleOf,
-  priorityOf,
   quantityScaleOf,
   readAmounts,
   readPlacedAmounts,
@@ -165,8 +164,8 @@ export function recordForLateFill(
 }
 
 /**
- * Whether some limit of the order may have allowed this price. Its record has only the first limit and the last. If it has been amended
- * or reduced more than once, it may have had any other in between.
+ * Whether some limit of the order may have allowed this price. Its record has only the first limit and the last. If those differ, and it has
+ * been amended or reduced more than once, it may have had any other in between.
  */
 export function mayHaveAllowed(
   kept: KeptEvents,
@@ -179,12 +178,9 @@ export function mayHaveAllowed(
   const { price: lastLimit, placedPrice, placedQuantity } = readAmounts(view, order, instrument.open, new Amounts())
   const knowsFirstLimit = placedQuantity !== 0
   if (isWithin(lastLimit) || (knowsFirstLimit && isWithin(placedPrice))) return true
-  const id = idOf(view, order)
-  const hasEnded = isFinished(view, order)
-  // A new limit costs an order its priority, which the archive does not keep.
-  if (knowsFirstLimit && !hasEnded && priorityOf(view, order) === id) return false
-  const changeCount = versionOf(view, order) - 1 - Number(hasEnded)
-  return changeCount - kept.executions(instrument, id, 0, Infinity).length > Number(knowsFirstLimit)
+  if (knowsFirstLimit && placedPrice === lastLimit) return false
+  const changeCount = versionOf(view, order) - 1 - Number(isFinished(view, order))
+  return changeCount - kept.executions(instrument, idOf(view, order), 0, Infinity).length > Number(knowsFirstLimit)
 }
 
 /** Rebuilds a record. Only the receipt has the original terms, and only the row has the last ones. */
