@@ -133,7 +133,7 @@ test(
   },
 )
 
-test('a node of a Redis Cluster is refused by an export, and named by a scan', needing('Redis 7.0'), async (t) => {
+test('a node of a Redis Cluster is named by an export and a scan', needing('Redis 7.0'), async (t) => {
   const busPorts = [await freePort(), await freePort()]
   const [one, two] = await Promise.all(
     busPorts.map((port) => start(t, 'Redis 7.0', '--cluster-enabled', 'yes', '--cluster-port', String(port))),
@@ -143,7 +143,8 @@ test('a node of a Redis Cluster is refused by an export, and named by a scan', n
   await eventually(async () => textOf(await one.client.call('CLUSTER', 'INFO')).includes('state:ok') || undefined)
   await one.run(['SET', 'b', 1])
   const orbit = (...args: string[]) => runInProcess([...args, '--url', one.url], { folder: temporaryFolder(t).path })
-  assert.match((await orbit('export', 'part.csv')).stderr, /Redis Cluster.*cli\.server_partial/)
+  const exported = await orbit('export', 'part.csv')
+  assert.deepEqual([exported.code, /exported 1 record.*one node of a Redis Cluster/s.test(exported.stderr)], [0, true])
   const { code, stdout, stderr } = await orbit('scan', '--keys-only')
   assert.deepEqual([code, stdout, /one node of a Redis Cluster/.test(stderr)], [0, 'b\n', true])
 })

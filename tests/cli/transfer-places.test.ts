@@ -201,20 +201,45 @@ test('several workers', async (t) => {
   await checkOtherTransfers(t, server(started.port), [started.listeners.http.url])
 })
 
-test('a port that lists only the shards of one worker is refused by an export, and named by a scan', async (t) => {
+test('growing values that may be too large are sent in batches, with the result of a directory', async (t) => {
+  const started = await serve(t, 'growing', ['--workers', '1', '--shards', '1'], {
+    ORBIT_STORE_VALUE_BYTES_MAX: '2990',
+  })
+  const lines = Array.from({ length: 3000 }, (_, id) => {
+    // The largest value of the first batch is replaced within it, and that of the second replaces another.
+    const key = id === 998 ? 'key:999' : id === 1999 ? 'key:1500' : `key:${id}`
+    const bytes = id === 998 ? 1000 : id === 999 ? 1 : id + 1
+    return id === 2995 ? '{' : JSON.stringify({ key, value: 'x'.repeat(bytes) })
+  })
+  writeFileSync(join(folder, 'growing.ndjson'), lines.join('\n'))
+  const results = []
+  for (const place of [directory('growing-oracle'), server(started.port)]) {
+    const args = ['import', 'growing.ndjson', '--on-error', 'skip', '--json', ...place]
+    const { stdout } = await runInProcess(args, { folder, env: { ORBIT_STORE_VALUE_BYTES_MAX: '2990' } })
+    const { stored, rejected, replaced, rejects_file } = JSON.parse(stdout)
+    const rejects = readFileSync(rejects_file, 'utf8')
+    const { stats } = JSON.parse(await succeed('stats', '--json', ...server(started.port)))
+    assert.ok(Number(stats.stats.total_commands_processed) < 100)
+    results.push({ counts: [stored, rejected, replaced], rejects, records: await exportOf(place) })
+  }
+  assert.deepEqual(results[0].counts, [2990, 10, 2])
+  assert.deepEqual(results[1], results[0])
+})
+
+test('a port that lists only the shards of one worker is named by an export and a scan', async (t) => {
   const started = await serve(t, 'scoped', ['--workers', '2', '--shards', '2'], { ORBIT_REDIS_COMPATIBLE: 'true' })
   await importMain(server(started.port))
   assertSame(await exportOf(server(started.port)), oracle.records)
   const keys: string[] = []
+  const records: Exported[] = []
   for (const port of workerPorts(started)) {
-    assert.match(
-      (await orbit('export', '-', '--format=csv', ...server(port))).stderr,
-      /redis\.port.*cli\.server_partial/,
-    )
+    assert.match(await omissionsOf(server(port)), /only a part of the keys.*redis\.port/)
+    records.push(...(await exportOf(server(port))))
     const { code, stdout, stderr } = await orbit('scan', '--keys-only', ...server(port))
     assert.deepEqual([code, /only a part of the keys.*redis\.port/.test(stderr)], [0, true])
     keys.push(...stdout.trimEnd().split('\n'))
   }
+  assertSame(oracle.records, records)
   assert.deepEqual(
     keys.sort(),
     oracle.records.map(({ key }) => key),

@@ -47,8 +47,9 @@ export class FolderRecords implements Records<FolderPosition, KeyFault> {
     return problem === undefined ? { entry: { key, value, expiresAt: 0 } } : { problem, key }
   }
 
-  faultOf(problem: string): KeyFault {
-    return { problem, key: this.#page[this.#next - 1].key }
+  rejecter(): (problem: string) => KeyFault {
+    const { key } = this.#page[this.#next - 1]
+    return (problem) => ({ problem, key })
   }
 
   async more(): Promise<boolean> {

@@ -6,11 +6,12 @@
  * Invariant: every entry before the recorded position is stored. No batch is sent after one has failed, and a target
  * stores no progress behind a batch in flight that fails.
  *
- * Only a server knows its limit on values. To skip the records above it, an import sends each value that is larger than
- * all accepted ones by itself.
+ * Only a server knows its limit on values. To skip the records above it, an import first sends the largest value of a
+ * batch by itself, unless the server has accepted one of that size.
  */
 
 import { MiB, raceAbort } from '@orbitkv/base'
+import { compareKeys } from '@orbitkv/bytes'
 import type { Clock } from '@orbitkv/runtime'
 import type { Entry } from './formats/mapping.ts'
 import { serverValueBytesMax, valueProblem } from './limits.ts'
@@ -40,8 +41,8 @@ export interface Records<Position extends RecordCount, Fault> {
   readonly position: Position
   /** Returns the next entry or rejected record, or undefined if the caller must first read input with `more`. */
   next(): { readonly entry: Entry } | Fault | undefined
-  /** Describes the entry that `next` has just returned as a rejected record. */
-  faultOf(problem: string): Fault
+  /** Returns a function that describes the entry that `next` has just returned as a rejected record, now or later. */
+  rejecter(): (problem: string) => Fault
   /** Reads more input. Resolves to false at the end. */
   more(): Promise<boolean>
 }
@@ -84,12 +85,46 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
   let position = reader.position
   let committed = position
   let acceptedBytes = 0
+  /** The entries of the batch whose values are larger than `acceptedBytes`. */
+  const untried = new Map<Entry, (problem: string) => Fault>()
   // A server may have stored batches behind the saved progress. Their records would count as replacing themselves.
   const isResumedOnServer = position.records > 0 && target.valueBytesMax === undefined
   const repeatedUpTo = isResumedOnServer ? position.records + batchesInFlightMax * batchEntriesMax : 0
 
+  /** Takes out of the batch the entries that are too large, and the largest other one, which it stores. */
+  const rejectOversized = async (): Promise<void> => {
+    if (untried.size === 0) return
+    await Promise.all(inFlight.splice(0))
+    if (failure !== undefined) throw failure
+    const problems = new Map<Entry, string>()
+    let stored: Entry | undefined
+    for (const entry of [...untried.keys()].sort((a, b) => b.value.length - a.value.length)) {
+      // A server ends the connection instead of refusing such a value.
+      const problem = valueProblem(entry.value.length, serverValueBytesMax)
+      const outcome = problem === undefined ? await target.writeIfFits!(entry) : { problem }
+      if ('problem' in outcome) {
+        problems.set(entry, outcome.problem)
+        continue
+      }
+      stored = entry
+      acceptedBytes = entry.value.length
+      if (committed.records >= repeatedUpTo) counts.replaced += outcome.replaced
+      break
+    }
+    for (const [entry, faultOf] of untried) if (problems.has(entry)) rejects!.add(faultOf(problems.get(entry)!))
+    untried.clear()
+    counts.stored -= problems.size
+    counts.rejected += problems.size
+    batch = batch.filter((entry) => !problems.has(entry))
+    // If the batch has this key again, it keeps the entry too, so that the last value wins.
+    if (stored !== undefined && batch.every((entry) => entry === stored || compareKeys(entry.key, stored.key) !== 0))
+      batch.splice(batch.indexOf(stored), 1)
+    else if (stored !== undefined && committed.records >= repeatedUpTo) counts.replaced--
+  }
+
   const commit = async (): Promise<void> => {
     if (position.records === committed.records) return
+    await rejectOversized()
     await rejects?.flush()
     if (failure !== undefined) throw failure
     const entries = batch
@@ -122,21 +157,6 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
     if (failure !== undefined) throw failure
   }
 
-  const writeOrReject = async (entry: Entry, rejects: Rejects<Fault>): Promise<void> => {
-    await drain()
-    // A server ends the connection instead of refusing such a value.
-    const problem = valueProblem(entry.value.length, serverValueBytesMax)
-    const outcome = problem === undefined ? await target.writeIfFits!(entry) : { problem }
-    if ('problem' in outcome) {
-      rejects.add(reader.faultOf(outcome.problem))
-      counts.rejected++
-      return
-    }
-    acceptedBytes = entry.value.length
-    counts.stored++
-    if (position.records >= repeatedUpTo) counts.replaced += outcome.replaced
-  }
-
   try {
     let finished = false
     while (!signal.aborted && !finished) {
@@ -149,9 +169,9 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
         const { entry } = step
         if (entry.expiresAt > 0 && entry.expiresAt <= job.clock.now()) {
           counts.expired++
-        } else if (rejects !== undefined && target.writeIfFits !== undefined && entry.value.length > acceptedBytes) {
-          await writeOrReject(entry, rejects)
         } else {
+          if (rejects !== undefined && target.writeIfFits !== undefined && entry.value.length > acceptedBytes)
+            untried.set(entry, reader.rejecter())
           batch.push(entry)
           batchBytes += entry.key.length + entry.value.length
           counts.stored++
@@ -161,6 +181,8 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
         await drain()
         throw job.refuse(step)
       } else {
+        // The rejected records keep their order.
+        await rejectOversized()
         rejects.add(step)
         counts.rejected++
       }
@@ -169,7 +191,7 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
       if (position.records - committed.records >= batchEntriesMax || heldBytes >= batchBytesMax) await commit()
     }
     await drain()
-    return { counts, position, finished }
+    return { counts, position: finished ? reader.position : position, finished }
   } finally {
     await Promise.all(inFlight)
   }

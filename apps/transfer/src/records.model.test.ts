@@ -120,6 +120,7 @@ test('a damaged cell that holds a long table is one record', async () => {
   const table = 'cell,a\n'.repeat(30)
   const cells = [
     `"a "b" c\n${table}cell,end"`,
+    `"a "b" c\n${table}he said "d" then\n${table}cell,end"`,
     `"<a href="x">\n${table}no comma\n${table}"`,
     `"a \\"b\\" c\n${table}cell,\\"d\\"\n${table}cell,2026"`,
   ]

@@ -207,10 +207,11 @@ export class RecordReader {
     }
   }
 
-  /** Describes the entry that `next` has just returned as a rejected record. */
-  faultOf(problem: string): RecordFault {
-    const { line, raw } = this.#last
-    return this.#counted({ problem, line, column: 1, raw })
+  /** Returns a function that describes the entry that `next` has just returned as a rejected record, now or later. */
+  rejecter(): (problem: string) => RecordFault {
+    const { line } = this.#last
+    const raw = Buffer.from(this.#last.raw)
+    return (problem) => this.#counted({ problem, line, column: 1, raw })
   }
 
   #counted(fault: RecordFault): RecordFault {

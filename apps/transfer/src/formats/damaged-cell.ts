@@ -5,7 +5,7 @@
  *
  * 1. A row is rejected alone, unless it leaves a quote open.
  * 2. It then extends to the quote that closes the cell, if that comes before the next quoted field. After `validRowsMax`
- *    consecutive lines that fit the header, an inch mark or a quotation ends the search instead.
+ *    consecutive lines that fit the header, an inch mark or a quotation at the end of a field ends the search instead.
  *
  * Every row that starts a search also ends the search of an earlier row, so many damaged rows take linear time.
  */
@@ -44,7 +44,11 @@ export function damagedRecordEnd(window: Window, lineEnd: number, shape: RowShap
     if (line.hasQuotedField || (line.startsCell && (line.isOpen || !record.isOpen))) break
     // An inch mark or the end of a quotation may close the cell too, but only if no later quote does.
     const isCertain = line.closingAt >= 0 && (record.hasEscapes || (line.isOpen && !isDigit(bytes[line.closingAt - 1])))
-    if (isDistant) return isCertain ? to : recordEnd
+    if (isDistant) {
+      if (line.closingAt >= 0 || line.isOpen || to === end) return isCertain ? to : recordEnd
+      from = to + 1
+      continue
+    }
     if (line.closingAt >= 0) {
       recordEnd = to
       if (!record.readTo(to).isOpen && (isCertain || record.hasEscapes)) break

@@ -14,7 +14,7 @@ import {
   openParquet,
 } from '@orbitkv/transfer'
 import { exportFormatOf } from '@orbitkv/transfer/basics'
-import type { ScanRange, Target } from '@orbitkv/transfer/targets'
+import { type ScanRange, ServerTarget, type Target } from '@orbitkv/transfer/targets'
 import { cliErrors } from '../../errors.ts'
 import { counted, escapeText } from '../../text.ts'
 import { version } from '../../version.ts'
@@ -49,6 +49,8 @@ export async function exportFile(context: Context): Promise<number> {
   const kept = args.on('resume') && format !== 'parquet' ? await keptOf(file, path, format) : undefined
   const plan = { file, path, output, replaces: args.on('force') }
   const summary = await withTarget(context, 'read', async (target) => {
+    const partial = new Set<string>()
+    if (target instanceof ServerTarget) target.onPartial = (note) => partial.add(note)
     const sink = format === 'parquet' ? await openParquet(plan, version) : await openLines(plan, format, kept)
     try {
       const { records, finished } = await exportInto(context, { file, range, kept: kept ?? nothingKept }, target, sink)
@@ -58,7 +60,7 @@ export async function exportFile(context: Context): Promise<number> {
         records,
         finished,
         left_out: target.keysLeftOut,
-        notes: isTyped ? [] : await notExported(target),
+        notes: [...partial, ...(isTyped ? [] : await notExported(target))],
       }
     } finally {
       await sink.close()
