@@ -3,12 +3,6 @@
  * has given it a place or memory learns here when it can use neither.
  */
 
-/** Knows whether the caller of a job has gone. */
-export interface JobSource {
-  /** Calls `end` at once if the caller has already gone. */
-  onAbandon?(end: () => void): void
-}
-
 export class Job {
   /** The shards whose replies it awaits, once for each call. */
   readonly awaited: number[] = []
@@ -25,12 +19,6 @@ export class Job {
   /** Present while it has reserved memory. Frees that until `wait` resolves, and then reserves it again. */
   waitWithoutMemory: ((wait: Promise<unknown>) => Promise<void>) | undefined
   #onAbandon: (() => void)[] | undefined
-  #source: JobSource | undefined
-
-  /** The job listens to `source` only once it waits or has a listener itself, so other work does not pay for that. */
-  constructor(source?: JobSource) {
-    this.#source = source
-  }
 
   /** Whether the router may make an attempt for it. Work that has not waited cannot have been overtaken. */
   get mayStart(): boolean {
@@ -59,12 +47,10 @@ export class Job {
 
   noteWait(): void {
     this.hasWaited = true
-    this.#listen()
   }
 
   /** Calls `end` at once if the caller has already gone. */
   onAbandon(end: () => void): void {
-    this.#listen()
     if (this.isAbandoned) end()
     else if (this.#onAbandon === undefined) this.#onAbandon = [end]
     else this.#onAbandon.push(end)
@@ -73,10 +59,5 @@ export class Job {
   abandon(): void {
     this.isAbandoned = true
     for (const end of this.#onAbandon?.splice(0) ?? []) end()
-  }
-
-  #listen(): void {
-    this.#source?.onAbandon?.(() => this.abandon())
-    this.#source = undefined
   }
 }

@@ -402,8 +402,12 @@ class RouteRequest implements ApiRequest {
   }
 
   get job(): Job {
-    this.#job ??= new Job(this.#incoming)
-    return this.#job
+    if (this.#job !== undefined) return this.#job
+    // The job must not refer to its request, or the body would survive young collections.
+    const job = new Job()
+    this.#job = job
+    this.#incoming.onAbandon?.(() => job.abandon())
+    return job
   }
 
   get caller(): Caller {
