@@ -24,7 +24,7 @@ import {
 import type { Request, Response } from './channel.ts'
 import { bytesFrom, encodeQuery, type NamedKeyspace } from './encoding.ts'
 import { clientErrors, type ErrorBody, isUnsupported, ServerError } from './errors.ts'
-import { pausedMin } from './limits.ts'
+import { pausedMin, pausedPlainMax } from './limits.ts'
 import { type Attempt, mayHaveRun, retry, wasNotRun } from './retry.ts'
 import { isStrong, type Transport } from './transport.ts'
 import type { Bytes, Query } from './types.ts'
@@ -163,7 +163,10 @@ export class Batch {
       let failure: ServerError | undefined
       let hasColdReads = false
       // If all callers resumed together, the client and the server would each idle while the other works.
-      const isAll = open.length >= pausedMin && open.length === this.#transport.callCount
+      const isAll =
+        open.length >= pausedMin &&
+        open.length === this.#transport.callCount &&
+        (open.length <= pausedPlainMax || this.#callers[0]?.operation.keyspace)
       for (let at = 0; at < open.length; at++) {
         if (isAll && at === open.length >> 1) {
           await new Promise<void>(clock.defer)

@@ -32,6 +32,8 @@ export const revisionWeight: number = 4 * KiB
 export const partWeight = 32
 /** The first half of this many callers or more can send their next calls before the others resume. */
 export const pausedMin = 16
+/** More callers without a keyspace gain no time from that, and would only pay for twice the requests. */
+export const pausedPlainMax = 64
 /** So many small writes fill half of a request. */
 export const queuedMax = 32
 
