@@ -87,7 +87,7 @@ export async function startServer(name: ServerName, options: ServerOptions): Pro
     stderrTail = (stderrTail + bytes.toString()).slice(-stderrCharsMax)
   })
   try {
-    await untilAnswers(port, child)
+    await untilAnswers(port, metricsPort, child)
   } catch (error) {
     child.kill('SIGKILL')
     throw new Error(`cannot start ${name}: ${stderrTail.trim()}`, { cause: error })
@@ -179,7 +179,7 @@ function askProbe(child: ChildProcess): Promise<number> {
   })
 }
 
-async function untilAnswers(port: number, child: ChildProcess): Promise<void> {
+async function untilAnswers(port: number, metricsPort: number, child: ChildProcess): Promise<void> {
   const endMs = performance.now() + startDeadlineMs
   let failure: unknown
   child.once('error', (error) => {
@@ -190,6 +190,8 @@ async function untilAnswers(port: number, child: ChildProcess): Promise<void> {
       const client = await RawClient.connect(port)
       await client.ok('PING')
       client.close()
+      // The metrics listener opens after the others.
+      if (metricsPort !== 0) await (await fetch(`http://127.0.0.1:${metricsPort}/livez`)).text()
       return
     } catch (error) {
       failure ??= child.exitCode === null ? undefined : new Error(`the server exited with code ${child.exitCode}`)
