@@ -1,6 +1,7 @@
 /** More requests than a worker can serve, on a simulated clock. */
 
 import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
 import { test } from 'node:test'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { Intake, placesDefault } from './intake.ts'
@@ -266,4 +267,25 @@ test('a caller whose long attempt is refused does not come back with too little 
   }
   await until(Promise.all(Array.from({ length: 3300 }, caller)))
   assert.ok(retries.length > 0 && Math.max(...retries.slice(0, 100)) < 0, `${retries.slice(0, 3)}`)
+})
+
+test('work that has ended does not reach the old generation', () => {
+  const program = `
+    import { getHeapSpaceStatistics } from 'node:v8'
+    import { realClock } from ${JSON.stringify(import.meta.resolve('@orbitkv/runtime'))}
+    import { Intake } from ${JSON.stringify(import.meta.resolve('./intake.ts'))}
+    import { Job } from ${JSON.stringify(import.meta.resolve('./job.ts'))}
+    const oldBytes = () => getHeapSpaceStatistics().find(({ space_name }) => space_name === 'old_space').space_used_size
+    const intake = new Intake(realClock)
+    gc()
+    const before = oldBytes()
+    for (let count = 1; count <= 5000; count++) {
+      intake.enter({ job: Object.assign(new Job(), { body: new Array(100).fill(count) }) }).leave()
+      if (count % 1000 === 0) gc({ type: 'minor' })
+    }
+    console.log(oldBytes() - before)`
+  const flags = ['--expose-gc', '--conditions=orbit-source', '--input-type=module']
+  const promotedBytes = Number(execFileSync(process.execPath, [...flags, '-e', program]))
+  // The bodies take 4 MB.
+  assert.ok(promotedBytes < 1_000_000, `${promotedBytes}`)
 })

@@ -156,7 +156,9 @@ export class Intake {
     run.noteEnd = this.#line.noteStart()
     this.#taken += run.weight
     run.job.progressMs = this.#clock.monotonic()
-    run.job.onStuck = () => this.#release(run)
+    // V8 allocates a function literal in the old generation if it is assigned to a property, and the work would live as long.
+    const release = (): void => this.#release(run)
+    run.job.onStuck = release
   }
 
   #leave(run: Run): void {

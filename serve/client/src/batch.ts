@@ -99,8 +99,9 @@ export class Batch {
     writeOperation(this.#operations, index, operation)
     const { signal } = caller
     if (signal === undefined) return
-    caller.onAbort = () => this.#take(index)?.reject(signal.reason)
-    signal.addEventListener('abort', caller.onAbort)
+    const onAbort = (): void => this.#take(index)?.reject(signal.reason)
+    caller.onAbort = onAbort
+    signal.addEventListener('abort', onAbort)
   }
 
   /** Fails one operation, or all, unless they have ended. They are not sent again. */

@@ -84,7 +84,9 @@ export class Connection implements Channel {
   request(request: Request, attempt: Attempt): Promise<Response> {
     return new Promise((resolve, reject) => {
       const id = this.#start(request, { startTick: this.#tick, resolve, reject })
-      attempt.onOver = (reason) => this.#cancel(id, reason)
+      // V8 allocates a function literal in the old generation if it is assigned to a property, and the reply would live as long.
+      const cancel = (reason: unknown): void => this.#cancel(id, reason)
+      attempt.onOver = cancel
     })
   }
 

@@ -306,12 +306,14 @@ function withRoom(route: Route, request: RouteRequest, serve: () => Eventually<H
   if (reserved instanceof Promise) request.entry?.leave()
   return andThen(reserved, (first) => {
     let release: Release | undefined = first
-    request.job.waitWithoutMemory = async (wait) => {
+    // V8 allocates a function literal in the old generation if it is assigned to a property, and the reply would live as long.
+    const waitWithoutMemory = async (wait: Promise<unknown>): Promise<void> => {
       release?.()
       release = undefined
       await wait
       release = await reserve()
     }
+    request.job.waitWithoutMemory = waitWithoutMemory
     return andFinally(serve, () => release?.())
   })
 }
@@ -403,7 +405,6 @@ class RouteRequest implements ApiRequest {
 
   get job(): Job {
     if (this.#job !== undefined) return this.#job
-    // The job must not refer to its request, or the body would survive young collections.
     const job = new Job()
     this.#job = job
     this.#incoming.onAbandon?.(() => job.abandon())

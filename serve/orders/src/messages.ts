@@ -234,12 +234,14 @@ export const ordersMethods = {
   archiveNow: method('ArchiveNow', empty, empty),
 }
 
+function refuseField(this: protobuf.Reader): never {
+  throw new Error(`this server does not know the field before byte ${this.pos}`)
+}
+
 /** Refuses an unknown field at any depth: it may be a term or filter of a newer client. Throws `orders.bad_request`. */
 export function decodeRequest<Request>(type: Message<Request>, bytes: Uint8Array): Request {
   const reader = protobuf.Reader.create(bytes)
-  reader.skipType = () => {
-    throw new Error(`this server does not know the field before byte ${reader.pos}`)
-  }
+  reader.skipType = refuseField
   try {
     return type.read(reader, bytes.length, 0)
   } catch (cause) {
