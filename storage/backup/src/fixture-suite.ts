@@ -1,9 +1,10 @@
 /** A test fixture: a store and its backup repository, each on a simulated disk, and the history of its writes. */
 
 import assert from 'node:assert/strict'
-import { KiB, type Random } from '@orbitkv/base'
+import { KiB, minute, type Random, second } from '@orbitkv/base'
 import { type LogConfig, openLogEngine } from '@orbitkv/engine-log'
 import { FolderObjects } from '@orbitkv/objects'
+import type { Timer } from '@orbitkv/runtime'
 import { eitherDisk, SimulatedClock, type SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { EngineStore, type Store, storeConfig } from '@orbitkv/store'
 import { type BackupReport, backUp } from './backup.ts'
@@ -39,6 +40,24 @@ export interface FixtureOptions {
 
 /** A clock whose `sleep` returns in the next turn. Timers and the time still advance only when the test says so. */
 class NoSleepClock extends SimulatedClock {
+  #advanceEndMs = 0
+
+  /** While hours pass, the idle store's frequent checks run only once a minute, which saves most of a test's time. */
+  override after(delayMs: number, run: () => void): Timer {
+    const leftMs = this.#advanceEndMs - this.monotonic()
+    return super.after(delayMs > 0 && delayMs <= second && leftMs > minute ? minute : delayMs, run)
+  }
+
+  override advance(ms: number): void {
+    this.#advanceEndMs = this.monotonic() + ms
+    super.advance(ms)
+  }
+
+  override advanceAwaiting(ms: number): Promise<void> {
+    this.#advanceEndMs = this.monotonic() + ms
+    return super.advanceAwaiting(ms)
+  }
+
   override sleep(_ms: number): Promise<void> {
     return this.turn()
   }
