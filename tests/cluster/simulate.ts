@@ -60,13 +60,14 @@ async function runDrills<Drill>(
   }
 }
 
+// Faults raise many errors, whose stacks are a good part of the run time.
+if (!values.trace) Error.stackTraceLimit = 0
+
 if (!values.transactions && !values.sickness && !values.redis && !values.wide && !snapshots && !values['old-copies']) {
   await runDrills(drills, runDrill)
   await runDrills(lockDrills, runLockDrill)
 }
 
-// Faults raise many errors, whose stacks are a good part of the run time.
-if (!values.trace) Error.stackTraceLimit = 0
 const first = firstSeed(values.first)
 const last = first + Number(values.seeds) - 1
 const events = {

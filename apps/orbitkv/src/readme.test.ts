@@ -10,7 +10,8 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 
 const root = fileURLToPath(new URL('../../..', import.meta.url))
-const flags = ['--conditions=orbit-source', '--disable-warning=ExperimentalWarning']
+const preloads = process.execArgv.filter((flag) => flag.startsWith('--import='))
+const flags = ['--conditions=orbit-source', '--disable-warning=ExperimentalWarning', ...preloads]
 
 const examplePattern = /^```ts\n([\s\S]*?)^```$/m
 const outputPattern = /^It prints:\n\n```\n([\s\S]*?)^```$/m

@@ -42,10 +42,10 @@ export interface FixtureOptions {
 class NoSleepClock extends SimulatedClock {
   #advanceEndMs = 0
 
-  /** While hours pass, the idle store's frequent checks run only once a minute, which saves most of a test's time. */
+  /** While the time advances by more than a second, the idle store's frequent checks run about once a minute. */
   override after(delayMs: number, run: () => void): Timer {
     const leftMs = this.#advanceEndMs - this.monotonic()
-    return super.after(delayMs > 0 && delayMs <= second && leftMs > minute ? minute : delayMs, run)
+    return super.after(delayMs > 0 && delayMs <= second && leftMs > second ? Math.min(leftMs, minute) : delayMs, run)
   }
 
   override advance(ms: number): void {
