@@ -26,7 +26,7 @@ test('the same seed gives the same forecast', () => {
 })
 
 test('a higher failure rate misses the availability target', () => {
-  const often = { 'node.failures_per_month': 20, 'recovery.failover_seconds': 3600 }
+  const often = { 'node.failures_per_month': 20, 'recovery.failover_seconds': 3600, 'simulation.days': 30 }
   const { forecast } = forecastOf(planOf([smallest], often), options)
   assert.equal(forecast?.partition.read.verdict, 'fails')
 })
