@@ -218,3 +218,14 @@ for (const seed of seedsFor('users', { kept: [], fresh: 2 })) {
   test(`the users of a single server follow the table, seed ${seed}`, (t) => check(t, seed, false))
   test(`the users of a cluster and its standby follow the table, seed ${seed}`, (t) => check(t, seed, true))
 }
+
+test('the watch warns while the file leaves the default user open', async (t) => {
+  const server = new Server(t)
+  fs.writeFileSync(server.path, 'user admin on\n')
+  const { watch } = server.compose()
+  await watch.warnings()
+  assert.match(watch.accessWarnings[0].text, /does not list the default user/)
+  fs.appendFileSync(server.path, 'user default on nopass\n')
+  await watch.warnings()
+  assert.deepEqual(watch.accessWarnings, [])
+})

@@ -144,3 +144,8 @@ function syncDirectory(path: string): void {
     closeSync(directory)
   }
 }
+
+export function unlistedDefaultText(path: string): string {
+  const remedy = 'add the line "user default off", or list it with nopass if that is intended'
+  return `the ACL file ${path} does not list the default user, so clients need no login; ${remedy}`
+}

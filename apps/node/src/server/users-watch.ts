@@ -15,7 +15,7 @@ import { stateOf } from '../config/operator-file.ts'
 import { cliErrors } from '../errors.ts'
 import type { WorkerContext } from './component.ts'
 import type { Warning } from './monitoring/warnings.ts'
-import { peek } from './users-file.ts'
+import { listsDefault, peek, unlistedDefaultText } from './users-file.ts'
 
 const outdated =
   'it may be older than the last ACL SAVE of the cluster, so a reload skips it; on this node, apply it with ACL LOAD or with an edit and a reload, or overwrite it with ACL SAVE'
@@ -29,6 +29,7 @@ export class UsersWatch {
   readonly #changedNames = new Set<string>()
   #fileState = ''
   #fileText: string | undefined
+  #omitsDefault = false
   /** The users that the file would change. Undefined until they are compared again. */
   #differing: string[] | undefined
 
@@ -45,6 +46,13 @@ export class UsersWatch {
     const text = passwordWarning(this.#worker.config, this.#registry)
     const ofPassword: Warning[] = text === undefined ? [] : [{ kind: 'users', text }]
     return [...ofPassword, ...(await this.#fileWarnings())]
+  }
+
+  /** Whether the file leaves the default user open, by the contents that `warnings` has last read. */
+  get accessWarnings(): Warning[] {
+    const { file, isOpenToAll } = this.#registry
+    if (file === undefined || !isOpenToAll || !this.#omitsDefault) return []
+    return [{ kind: 'open-default', text: unlistedDefaultText(file.path) }]
   }
 
   /** Does what ACL LOAD does, unless that would undo another node's ACL SAVE. It never rejects. */
@@ -86,6 +94,7 @@ export class UsersWatch {
     if (state !== this.#fileState) {
       this.#fileState = state
       this.#fileText = peek(file)
+      if (this.#fileText !== undefined) this.#omitsDefault = !listsDefault(this.#fileText)
       this.#differing = undefined
     }
     // The verdict reports a file that is missing or invalid.

@@ -6,7 +6,7 @@ import { isLoopback } from '@orbitkv/http'
 import type { Configuration } from '../../config/load.ts'
 import { readUsersSeen } from '../cluster/saved-users.ts'
 import { type Port, portsOf } from '../listener.ts'
-import { listsDefault, listsOpenDefault, openMarkerOf, peekAt } from '../users-file.ts'
+import { listsDefault, listsOpenDefault, openMarkerOf, peekAt, unlistedDefaultText } from '../users-file.ts'
 import type { Examine, Finding, Refusal } from './verdict.ts'
 
 const flushCommands = ['flushall', 'flushdb']
@@ -50,12 +50,7 @@ export async function openDefaultFindings(path: string, examine: Examine): Promi
   const text = await examine({ name: 'consent', file: path }, () => peekAt(path))
   if (text === undefined) return []
   const finding = { kind: 'open-default', key: 'redis.acl_file' } as const
-  if (!listsDefault(text)) {
-    const remedy = 'add the line "user default off", or list it with nopass if that is intended'
-    return [
-      { ...finding, text: `the ACL file ${path} does not list the default user, so clients need no login; ${remedy}` },
-    ]
-  }
+  if (!listsDefault(text)) return [{ ...finding, text: unlistedDefaultText(path) }]
   const marker = openMarkerOf(path)
   if (!listsOpenDefault(text) || !(await examine({ name: 'marker', file: marker }, () => existsSync(marker)))) return []
   const remedy = `turn that user off, or delete ${marker} if that is intended`
