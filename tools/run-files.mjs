@@ -40,8 +40,7 @@ const files = Object.keys(programs)
 const groups = new Set(files.filter((file) => programs[file].length > 1))
 const grouped = new Set([...groups].flatMap((group) => programs[group]))
 const unfinished = new Set([...files, ...grouped].map((file) => resolve(file)))
-// Few test files run at once, so their young generation can be larger than that of the processes that they start.
-const execArgv = [...testFlags, '--min-semi-space-size=64', `--import=${new URL('whole-report.mjs', import.meta.url)}`]
+const execArgv = [...testFlags, `--import=${new URL('whole-report.mjs', import.meta.url)}`]
 // Node 22 applies the timeout to a whole process, which may run a group of many files.
 const timeout = process.version.startsWith('v22.') ? 3 * timeoutMs : timeoutMs
 // Without the forced exit, a file would wait forever on the handles that a timed-out test left open.

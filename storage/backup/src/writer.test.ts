@@ -46,7 +46,7 @@ for (const isIdle of [false, true]) {
     // Equal seeds give the two the same id and the same first writes.
     const [live, copy] = [await opened(t), await opened(t)]
     const { signal } = new AbortController()
-    const own = scheduleOf(live, live.vault, { fullEvery: hour })
+    const own = scheduleOf(live)
     const other = scheduleOf(copy, live.vault)
     await live.writes(5)
     await own.schedule.request('full')
@@ -69,7 +69,7 @@ for (const isIdle of [false, true]) {
     assert.match(newest.warnings.join(), /^backup 10000 was made of a copy that ran beside the store[^;]*;[^;]*$/)
     assertSameState((await restored(live, { moment: { time } })).state, stateThen, 'while the copy ran')
     assert.ok((await restored(live, { sequence: 10_000 })).state.has('trial'))
-    live.clock.advance(hour)
+    live.clock.advance(day)
     assert.equal(own.schedule.hasRival, false)
     copy.clock.advance(2 * hour)
     assert.equal((await other.schedule.request('incremental')).manifest!.kind, 'full', 'once the store is silent')
