@@ -14,7 +14,7 @@ import { relative, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { run } from 'node:test'
 import { spec } from 'node:test/reporters'
-import { testFlags } from './toolchain.mjs'
+import { testFileFlags } from './toolchain.mjs'
 
 /** @typedef {Record<string, string[]>} Programs The test files that each process runs: its own file, or a group. */
 /** @typedef {{ programs: Programs, filesAtOnce: number, timeoutMs: number, totalsPath: string, outputPath?: string, showsProgress?: boolean }} RunSettings */
@@ -40,7 +40,7 @@ const files = Object.keys(programs)
 const groups = new Set(files.filter((file) => programs[file].length > 1))
 const grouped = new Set([...groups].flatMap((group) => programs[group]))
 const unfinished = new Set([...files, ...grouped].map((file) => resolve(file)))
-const execArgv = [...testFlags, `--import=${new URL('whole-report.mjs', import.meta.url)}`]
+const execArgv = [...testFileFlags(process.execPath), `--import=${new URL('whole-report.mjs', import.meta.url)}`]
 // Node 22 applies the timeout to a whole process, which may run a group of many files.
 const timeout = process.version.startsWith('v22.') ? 3 * timeoutMs : timeoutMs
 // Without the forced exit, a file would wait forever on the handles that a timed-out test left open.

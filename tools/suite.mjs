@@ -12,7 +12,7 @@ import { availableParallelism, tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { longestFirst } from './shards.mjs'
 import { groupTests, writeGroup } from './test-groups.mjs'
-import { filesBelow, pinnedNode, root, run, sourceFlags, testFlags, toolEnvironment } from './toolchain.mjs'
+import { filesBelow, pinnedNode, root, run, sourceFlags, testFileFlags, toolEnvironment } from './toolchain.mjs'
 
 /** Folders that contain no source files. */
 export const notOurs = new Set(['node_modules', 'dist', 'build', 'prebuilds', 'data', 'coverage', '.git', '.cache'])
@@ -80,7 +80,7 @@ function isReal(path) {
 /** See fill-compile-cache.mjs. A file that does not compile is reported when it runs. @param {readonly string[]} files */
 export async function fillCompileCache(files) {
   const node = pinnedNode()
-  const args = [...sourceFlags, ...testFlags, join(root, 'tools/fill-compile-cache.mjs')]
+  const args = [...sourceFlags, ...testFileFlags(node), join(root, 'tools/fill-compile-cache.mjs')]
   await run(node, args, {
     env: testEnvironment(node, {}),
     stdio: ['pipe', 'inherit', 'inherit'],

@@ -5,7 +5,7 @@
  * Plain JavaScript without dependencies, because it must run on Node 18 before anything is installed.
  */
 
-import { spawn } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { constants } from 'node:os'
@@ -41,6 +41,17 @@ export const sourceFlags = ['--conditions=orbit-source', '--disable-warning=Expe
 
 /** Further flags for tests and their child processes. A larger young generation saves them a tenth of their CPU time. */
 export const testFlags = ['--min-semi-space-size=16', `--import=${new URL('fast-start.mjs', import.meta.url)}`]
+
+/**
+ * The flags for a process that runs a test file or a simulation. V8 normally collects the whole heap after every 64 MiB of new
+ * buffers, which is once for each store that a test opens. The servers that tests start keep that default, as users' servers do.
+ * @param {string} node
+ */
+export function testFileFlags(node) {
+  const flag = '--external-memory-accounted-in-global-limit'
+  const isKnown = spawnSync(node, [flag, '--eval', '0'], { stdio: 'ignore' }).status === 0
+  return isKnown ? [flag, ...testFlags] : testFlags
+}
 
 /** A failure that the person at the terminal can act on: printed as one line, without a stack. */
 export class ToolError extends Error {}

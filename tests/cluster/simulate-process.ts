@@ -2,10 +2,12 @@
 
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
-import { sourceFlags, testFlags } from '../../tools/toolchain.mjs'
+import { sourceFlags, testFileFlags } from '../../tools/toolchain.mjs'
+
+const flags = [...sourceFlags, ...testFileFlags(process.execPath)]
 
 export function simulate(...args: string[]): string {
-  const command = [...sourceFlags, ...testFlags, join(import.meta.dirname, 'simulate.ts'), '--first=1', ...args]
+  const command = [...flags, join(import.meta.dirname, 'simulate.ts'), '--first=1', ...args]
   const { stdout, stderr } = spawnSync(process.execPath, command, { encoding: 'utf8' })
   return stdout + stderr
 }

@@ -3,11 +3,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { openLogStore, type RunResult, randomRun } from '@orbitkv/simulation'
-import { simulate } from './simulate-process.ts'
+import { simulate } from './simulations.ts'
 
-function assertPassed(first: number, last: number, ...flags: string[]): void {
-  const output = simulate(...flags, `--first=${first}`, `--seeds=${last - first + 1}`)
-  assert.match(output, new RegExp(`^seeds ${first} to ${last} passed`, 'm'))
+async function assertPassed(first: number, last: number, ...flags: string[]): Promise<void> {
+  const lines: string[] = []
+  await simulate([...flags, `--first=${first}`, `--seeds=${last - first + 1}`], (line) => lines.push(line))
+  assert.match(lines.join('\n'), new RegExp(`^seeds ${first} to ${last} passed`, 'm'))
 }
 
 for (const [first, last, drills] of [
@@ -25,23 +26,17 @@ for (const [first, last] of [
   test(`sicknesses ${first} to ${last} are endured`, () => assertPassed(first, last, '--sickness'))
 }
 
-test('a leader is not blamed when its appends stall the link to a node that loses large packets', () => {
-  assert.match(simulate('--sickness', '--first=11', '--seeds=1'), /^seeds 11 to 11 passed/m)
-})
+test('a leader is not blamed when its appends stall the link to a node that loses large packets', () =>
+  assertPassed(11, 11, '--sickness'))
 
-test('Redis is strictly serializable', () => assert.match(simulate('--redis', '--seeds=5'), /^seeds 1 to 5 passed/m))
+test('Redis is strictly serializable', () => assertPassed(1, 5, '--redis'))
 
-test('wide transactions are strictly serializable, and unique values stay unique', () => {
-  assert.match(simulate('--wide', '--seeds=3'), /^seeds 1 to 3 passed/m)
-})
+test('wide transactions are strictly serializable, and unique values stay unique', () => assertPassed(1, 3, '--wide'))
 
-test('one shard passes the checks of wide transactions, and so is their oracle', () => {
-  assert.match(simulate('--wide', '--shards=1', '--seeds=1'), /^seeds 1 to 1 passed/m)
-})
+test('one shard passes the checks of wide transactions, and so is their oracle', () =>
+  assertPassed(1, 1, '--wide', '--shards=1'))
 
-test('snapshots and reports are strictly serializable', () => {
-  assert.match(simulate('--snapshots', '--seeds=3'), /^seeds 1 to 3 passed/m)
-})
+test('snapshots and reports are strictly serializable', () => assertPassed(1, 3, '--snapshots'))
 
 test('a seed replays exactly', async () => assert.deepEqual(await randomRun(2), await randomRun(2)))
 
