@@ -221,8 +221,9 @@ user shop on sanitize-payload ${hash} ~shop:* resetchannels alldbs +@all -@dange
   }
 })
 
-test('create_if_missing = false binds every command that would create the store', async (t) => {
+test('commands_may_create = false binds every command that would create the store', async (t) => {
   const { run, write, folder } = place(t)
+  const binding = 'commands_may_create = false'
   write('prices.csv', 'id,price\ntea,3\n')
   write('feed.csv', '')
   write('snapshot.db', '')
@@ -240,17 +241,17 @@ test('create_if_missing = false binds every command that would create the store'
     'bench --data volume',
   ]
   for (const setting of ['mmap.create_if_missing = false', 'rocksdb.create_if_missing = false\nbackend = "rocksdb"']) {
-    write('orbit.toml', `[persistence]\nmmap.data_dir = "volume"\n${setting}`)
+    write('orbit.toml', `[persistence]\nmmap.data_dir = "volume"\nmmap.${binding}\n${setting}`)
     for (const line of setting.startsWith('mmap') ? commands : commands.slice(0, 1)) {
       assert.match((await run(line)).stderr, /cli\.store_required/, line)
       assert.equal(fs.existsSync(join(folder, 'volume')), false, line)
     }
   }
-  write('orbit.toml', '[persistence.mmap]\ndata_dir = "volume"\ncreate_if_missing = false')
+  write('orbit.toml', `[persistence.mmap]\ndata_dir = "volume"\ncreate_if_missing = false\n${binding}`)
   for (const line of ['put key value --data scratch', 'restore --from backups', 'import prices.csv --key id'])
     await orbitOk(line.split(' '), { folder })
   await orbitOk(['put', 'key', 'value'], { folder, env: { ORBIT_DATA_DIR: 'by-variable' } })
-  write('orbit.toml', '[persistence.mmap]\ncreate_if_missing = false')
+  write('orbit.toml', `[persistence.mmap]\ncreate_if_missing = false\n${binding}`)
   assert.match((await run('put key value --data by-flag')).stderr, /cli\.store_required/)
   fs.renameSync(join(folder, 'volume'), join(folder, 'data'))
   await orbitOk(['put', 'key', 'value', '--data', 'by-flag'], { folder })

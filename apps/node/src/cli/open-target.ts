@@ -227,7 +227,7 @@ export async function openFolder(
   const { backend, ...others } = await folderOptions(context.config, location)
   // A backup restores to the backend that it was made on.
   const options = backend === undefined || context.args.command.name === 'restore' ? others : { ...others, backend }
-  if (purpose === 'create') (await import('../directory/creation.ts')).assertMayCreate(context.config)
+  if (purpose === 'create') (await import('../directory/creation.ts')).checkCreation(context.config)
   // Imported lazily: a command that talks to a server starts in half the time without the storage engines.
   const { open, openConfig } = await import('orbitkv')
   const { dataBytesOf } = await import('@orbitkv/store')

@@ -80,7 +80,11 @@ const ownKeys = [
   configKey('persistence.mmap.data_dir', folderSetting(), { aliases: ['ORBIT_DATA_DIR'] }),
   configKey(
     'persistence.mmap.create_if_missing',
-    flag({ default: true, why: 'if false, neither the server nor a command creates a missing store, on any backend' }),
+    flag({ default: true, why: 'if false, the server does not start without an existing store, on any backend' }),
+  ),
+  configKey(
+    'persistence.mmap.commands_may_create',
+    flag({ default: true, why: 'if false, create_if_missing = false also binds commands such as put and import' }),
   ),
   configKey('persistence.mmap.sync_mode', syncModeSetting()),
   configKey(

@@ -1,6 +1,7 @@
-/** `create_if_missing = false` keeps the server and every command from putting an empty store where a volume is missing. */
+/** `create_if_missing = false` keeps the server from putting an empty store where a volume is missing. Commands obey it only on request. */
 
 import { resolve } from 'node:path'
+import { warnOnce } from '@orbitkv/base'
 import { shardsFileName } from '@orbitkv/engine'
 import { hasStore } from '@orbitkv/log/layout'
 import { realDisk } from '@orbitkv/runtime'
@@ -18,8 +19,8 @@ export function keyAgainstCreation({ get }: Configuration): ConfigPath | undefin
     : undefined
 }
 
-/** Throws `cli.store_required` if a command would create the store that the configuration protects. */
-export function assertMayCreate(config: Configuration): void {
+/** Warns if a command is about to create the store that the configuration protects, or throws `cli.store_required` if it may not. */
+export function checkCreation(config: Configuration): void {
   const setting = keyAgainstCreation(config)
   const path = config.get('persistence.mmap.data_dir')
   if (setting === undefined || isStore(path)) return
@@ -30,7 +31,11 @@ export function assertMayCreate(config: Configuration): void {
   // A server may get its directory from a flag or a variable too. It does not if the one that they replace has a store.
   while (configured.origin.kind === 'environment' && configured.replaced !== undefined) configured = configured.replaced
   if (isStore(String(configured.value))) return
-  throw cliErrors.store_required({ path, setting })
+  if (!config.get('persistence.mmap.commands_may_create')) throw cliErrors.store_required({ path, setting })
+  warnOnce(
+    'ORBIT_STORE_CREATED',
+    `this command creates a store in ${path}, although ${setting} is false; if a volume is missing, remove the new store before the server starts`,
+  )
 }
 
 function isStore(path: string): boolean {

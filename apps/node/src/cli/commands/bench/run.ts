@@ -9,7 +9,7 @@ import { entriesOf } from '@orbitkv/log/layout'
 import { realDisk } from '@orbitkv/runtime'
 import { type OpenOptions, open } from 'orbitkv'
 import { storeSettings } from '../../../config/keys.ts'
-import { assertMayCreate } from '../../../directory/creation.ts'
+import { checkCreation } from '../../../directory/creation.ts'
 import { cliErrors } from '../../../errors.ts'
 import { table, thousands } from '../../../text.ts'
 import { version } from '../../../version.ts'
@@ -42,7 +42,7 @@ export async function bench(context: Context): Promise<number> {
   const path = kept === undefined ? await mkdtemp(join(tmpdir(), 'orbit-bench-')) : resolve(context.folder, kept)
   try {
     if (kept !== undefined) refuseUsed(path)
-    if (path === resolve(context.folder, config.get('persistence.mmap.data_dir'))) assertMayCreate(config)
+    if (path === resolve(context.folder, config.get('persistence.mmap.data_dir'))) checkCreation(config)
     const results = await measure(context, path, settings, { ...storeSettings(config.get), backend })
     if (interrupts.signal.aborted) throw stoppedError(interrupts, 'the measurements were discarded')
     const machine = machineInfo()

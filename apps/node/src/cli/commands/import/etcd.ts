@@ -12,7 +12,7 @@ import { realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { open } from 'orbitkv'
 import { etcdDirectory } from '../../../config/etcd-keys.ts'
 import { isClusterNode } from '../../../directory/cluster.ts'
-import { assertMayCreate } from '../../../directory/creation.ts'
+import { checkCreation } from '../../../directory/creation.ts'
 import { cliErrors } from '../../../errors.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
@@ -26,7 +26,7 @@ export async function importEtcd(context: Context): Promise<number> {
   const unusable = serverOf(context) === undefined ? ['on-error', 'rejects'].find((flag) => args.typed(flag)) : 'url'
   if (unusable !== undefined) throw cliErrors.flag_not_here({ flag: `--${unusable}`, what: 'the format etcd' })
   if (config.get('persistence.backend') === 'memory') throw cliErrors.memory_backend()
-  assertMayCreate(config)
+  checkCreation(config)
   const startedMs = clock.monotonic()
   const directory = config.get('persistence.mmap.data_dir')
   const target = join(directory, etcdDirectory)
