@@ -149,13 +149,17 @@ test('a node of a Redis Cluster is named by an export and a scan', needing('Redi
   assert.deepEqual([code, stdout, /one node of a Redis Cluster/.test(stderr)], [0, 'b\n', true])
 })
 
-test('an import under nohup goes on after a hangup, and still cuts over', needing('Redis 7.0'), async (t) => {
+test('an import with --ignore-hangup goes on after a hangup, and still cuts over', needing('Redis 7.0'), async (t) => {
   const source = await start(t, 'Redis 7.0')
   const target = await startTarget(t)
   const folder = temporaryFolder(t).path
   const log = openSync(join(folder, 'nohup.out'), 'a')
   const args = [process.execPath, ...nodeFlags, launcher, 'import', source.url, '--url', target.url, '--follow']
-  const child = spawn('nohup', args, { cwd: folder, env: cleanEnvironment(), stdio: ['ignore', log, log] })
+  const child = spawn('nohup', [...args, '--ignore-hangup'], {
+    cwd: folder,
+    env: cleanEnvironment(),
+    stdio: ['ignore', log, log],
+  })
   const exited = once(child, 'exit')
   closeSync(log)
   t.after(() => child.kill('SIGKILL'))
@@ -169,21 +173,7 @@ test('an import under nohup goes on after a hangup, and still cuts over', needin
   assert.match(output(), /^verified: 1 key/m)
 })
 
-test('an import from a pipe stops at a hangup, which may have cut its input short', async (t) => {
-  const folder = temporaryFolder(t).path
-  const target = await startTarget(t)
-  const args = [...nodeFlags, launcher, 'import', '-', '--format', 'csv', '--key', 'id', '--url', target.url]
-  const child = spawn(process.execPath, args, {
-    cwd: folder,
-    env: cleanEnvironment(),
-    stdio: ['pipe', 'ignore', 'ignore'],
-  })
-  const exited = once(child, 'exit')
-  t.after(() => child.kill('SIGKILL'))
-  child.stdin.write(`id,name\n${Array.from({ length: 1000 }, (_, id) => `${id},whole\n`).join('')}1000,cut sh`)
-  await eventually(async () => textsOf(await target.client.call('KEYS', '999'))[0])
-  child.kill('SIGHUP')
-  child.stdin.end()
-  assert.deepEqual(await exited, [null, 'SIGHUP'])
-  assert.deepEqual(textsOf(await target.client.call('KEYS', '1000')), [])
+test('an import from standard input cannot ignore a hangup, which may cut its input short', async (t) => {
+  const args = ['import', '-', '--format', 'csv', '--ignore-hangup']
+  assert.match((await runInProcess(args, { folder: temporaryFolder(t).path })).stderr, /cli\.flag_not_here/)
 })

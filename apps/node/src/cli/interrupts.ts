@@ -7,7 +7,6 @@
  * and counts as SIGTERM. Only a command that asks for it handles SIGHUP.
  */
 
-import { fstatSync } from 'node:fs'
 import { isatty } from 'node:tty'
 import type { OrbitError } from '@orbitkv/base'
 import { cliErrors } from '../errors.ts'
@@ -29,7 +28,7 @@ export class Interrupts {
   readonly #forwarded: Record<InterruptKind, number> = { SIGINT: 0, SIGTERM: 0 }
   #first: InterruptKind | undefined
   #source: SignalSource | undefined
-  #isDetached = false
+  #ignoresHangup = false
   #hasOutlivedHangup = false
   /** What a command must undo outside this process even at the second interrupt. It gets a second for that. */
   beforeStoppingNow: (() => Promise<void>) | undefined
@@ -77,21 +76,14 @@ export class Interrupts {
 
   /** Calls `reload` for each SIGHUP. One that comes because the terminal has closed counts as SIGTERM instead. */
   onHangup(reload: () => void): void {
-    if (this.#isDetached) return
+    if (this.#ignoresHangup) return
     const terminals = [0, 1, 2].filter((fd) => isatty(fd))
     this.#source?.on('SIGHUP', () => (terminals.every((fd) => isatty(fd)) ? reload() : this.abandon()))
   }
 
-  /**
-   * Lets a command under nohup go on after a logout. Node undoes what nohup does to SIGHUP, so the sign is the one that
-   * remains: no stream is a terminal, and the output goes to files.
-   *
-   * A command that reads a pipe must still stop. The hangup may end the pipe's writer, which looks like the end of the data.
-   */
-  outliveLogout({ readsInput = false } = {}): void {
-    const isFile = (fd: number): boolean => fstatSync(fd).isFile() || fstatSync(fd).isCharacterDevice()
-    this.#isDetached = ![0, 1, 2].some((fd) => isatty(fd)) && isFile(1) && isFile(2) && (!readsInput || isFile(0))
-    if (!this.#isDetached) return
+  /** Lets a command go on after a logout. It takes a flag, because Node undoes what nohup does to SIGHUP before any script runs. */
+  ignoreHangup(): void {
+    this.#ignoresHangup = true
     this.#source?.on('SIGHUP', () => {
       this.#hasOutlivedHangup = true
     })

@@ -22,6 +22,12 @@ const exportFormatFlag: Flag = {
   help: 'Format of the file.',
 }
 
+const ignoreHangupFlag: Flag = {
+  name: 'ignore-hangup',
+  kind: 'switch',
+  help: 'Go on after SIGHUP; use it with nohup to outlast a logout.',
+}
+
 const etcdFlags: readonly Flag[] = [
   {
     name: 'source-password',
@@ -161,6 +167,7 @@ export const importCommand: Command = {
     },
     ...etcdFlags,
     { name: 'mark-compacted', kind: 'switch', help: "etcdutl's flag; imported etcd data is always marked compacted." },
+    ignoreHangupFlag,
     ...commonFlags,
   ],
   examples: [
@@ -208,6 +215,7 @@ export const exportCommand: Command = {
     },
     ...etcdFlags,
     ...encodingFlags,
+    ignoreHangupFlag,
     ...commonFlags,
   ],
   examples: [

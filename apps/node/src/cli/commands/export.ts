@@ -29,7 +29,7 @@ const nothingKept: Kept = { bytes: 0, records: 0, lastKey: undefined }
 
 export async function exportFile(context: Context): Promise<number> {
   const { args, output, notes, json, interrupts, clock } = context
-  interrupts.outliveLogout()
+  if (args.on('ignore-hangup')) interrupts.ignoreHangup()
   const file = args.operand(0) as string
   const toOutput = file === '-'
   const format = exportFormatOf(file, args.text('format'))

@@ -35,7 +35,11 @@ const flagsOf: Readonly<Record<string, readonly ImportFormat[]>> = {
 export async function importSource(context: Context): Promise<number> {
   const { args, folder, interrupts } = context
   const name = args.operand(0) as string
-  interrupts.outliveLogout({ readsInput: name === '-' })
+  if (args.on('ignore-hangup')) {
+    // The hangup may end the writer of a pipe, which looks like the end of the data.
+    if (name === '-') throw cliErrors.flag_not_here({ flag: '--ignore-hangup', what: 'an import from standard input' })
+    interrupts.ignoreHangup()
+  }
   const path = resolve(folder, name)
   const format = await importFormatOf(name, path, args.text('format'))
   refuseFlags(context, format)
