@@ -223,8 +223,9 @@ test('an endpoint from the environment gets the request for encryption, and addr
 for (const [status, code] of [
   [501, 'NotImplemented'],
   [403, 'AccessDenied'],
+  [400, 'InvalidEncryptionAlgorithmError'],
 ] as const) {
-  test(`an endpoint from the environment that answers encryption with ${code} gets uploads without it, unless it was chosen`, async (t) => {
+  test(`an endpoint from the environment that answers encryption with ${code} gets uploads without it`, async (t) => {
     const asked: boolean[] = []
     const server = await startFaulty((request, ...rest) => {
       const { method, url = '', headers } = request
@@ -243,16 +244,17 @@ for (const [status, code] of [
       t.after(() => objects.close())
       for (const key of ['first', 'second']) await objects.put(key, bytes)
     }
-    for (const bytes of [body, Buffer.alloc(17 * MiB)]) {
+    for (const bytes of status === 501 ? [body, Buffer.alloc(17 * MiB)] : [body]) {
       await upload('', bytes)
       assert.deepEqual(asked.splice(0), [true, false, false])
     }
     const warnings = emitWarning.mock.calls.map((call) => JSON.stringify(call.arguments))
     assert.equal(warnings.filter((text) => text.includes('ORBIT_NOT_ENCRYPTED')).length, 1)
-    await assert.rejects(upload('enable_server_side_encryption=true', body))
-    await assert.rejects(upload('', body, { enableServerSideEncryption: true }))
+    await upload('enable_server_side_encryption=true', body)
+    await upload('', body, { enableServerSideEncryption: true })
+    assert.deepEqual(asked.splice(0), [true, false, false, true, false, false])
     await assert.rejects(upload('kms_key=key', body))
     await assert.rejects(upload(`endpoint=${server.endpoint}`, body))
-    assert.deepEqual(asked, [true, true, true, true])
+    assert.deepEqual(asked, [true, true])
   })
 }

@@ -44,10 +44,7 @@ export const s3Config = config({
 
 /** The settings that a program passes. It sets `addressing` in the target's query. */
 export type S3Config = Values<Omit<typeof s3Config.settings, 'addressing'>>
-export interface S3Settings extends S3Config, Partial<Values<Pick<typeof s3Config.settings, 'addressing'>>> {
-  /** Whether the user has set `enableServerSideEncryption`, rather than left it at its default. */
-  readonly isEncryptionChosen?: boolean
-}
+export type S3Settings = S3Config & Partial<Values<Pick<typeof s3Config.settings, 'addressing'>>>
 
 export const azureConfig = config({
   connectionTimeout: s3Config.settings.connectionTimeout,

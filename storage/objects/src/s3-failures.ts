@@ -61,7 +61,7 @@ export function classifyFailure(error: unknown, request: RequestName): Failure {
     const region = $response?.headers?.['x-amz-bucket-region'] ?? "the bucket's region"
     return { isRetryable: false, error: () => objectsErrors.wrong_region({ ...request, region, reason }, error) }
   }
-  if (lacksEncryption(status, message)) return permanent('no_encryption')
+  if ([400, 501].includes(status) && /server.side.encryption|\bKMS\b/i.test(message)) return permanent('no_encryption')
   if (status === 501) return permanent('refused')
   if (throttlingNames.has(name) || status === 503 || status === 429) return transient('overloaded')
   if (status >= 500 || name === 'RequestTimeout' || status === 409) return transient('server_failed')
@@ -80,15 +80,9 @@ export function isRetained(error: unknown): boolean {
   )
 }
 
-/** Whether the service or its policy may have refused an upload because of the header for encryption. */
+/** Whether the service or its policy may have refused an upload because of the header for encryption. Services differ in how they say so. */
 export function mayRefuseEncryption(error: unknown): boolean {
-  const { name = '', message = '' } = (error ?? {}) as SdkError
-  const isRefusal = statusOf(error) === 501 || ['AccessDenied', 'InvalidArgument', 'InvalidRequest'].includes(name)
-  return (isRefusal || lacksEncryption(statusOf(error) ?? 0, message)) && !isRetained(error)
-}
-
-function lacksEncryption(status: number, message: string): boolean {
-  return [400, 501].includes(status) && /server.side.encryption|\bKMS\b/i.test(message)
+  return [400, 403, 405, 500, 501].includes(statusOf(error) ?? 0) && !isRetained(error)
 }
 
 /** Whether a multipart upload has been completed or aborted. */

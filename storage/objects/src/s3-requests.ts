@@ -156,7 +156,7 @@ export async function openS3(config: S3Settings, clock: Clock, isGoogle = false)
         false,
       (error: Error) => {
         // Releases before 0.10.0 sent no header to an endpoint from the environment then, and their uploads must go on.
-        if (error.name === 'AccessDenied' && endpoint === undefined && !config.isEncryptionChosen) header = 'optional'
+        if (error.name === 'AccessDenied' && endpoint === undefined) header = 'optional'
         // AWS encrypts every bucket by default, so there the header is safe to omit when the setting cannot be read.
         if (error.name === 'AccessDenied') return /(^|\.)amazonaws\.com(\.cn)?$/.test(host)
         if (error.name !== 'NoSuchBucket' && [404, 405, 501].includes(statusOf(error) ?? 0)) return false
@@ -187,7 +187,7 @@ export async function openS3(config: S3Settings, clock: Clock, isGoogle = false)
       warnOnce(
         'ORBIT_NOT_ENCRYPTED',
         `the bucket ${Bucket} at ${host} refuses the request for encryption, so objects may be stored unencrypted; ` +
-          "configure the service's KMS, or set enable_server_side_encryption",
+          "configure the service's KMS, or set enable_server_side_encryption=false",
       )
       return result
     }

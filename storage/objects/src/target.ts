@@ -84,5 +84,5 @@ function s3Target(target: string, given: Readonly<Partial<S3Config>>): S3Setting
     const problem = `objects of the class ${values.storageClass} cannot be read at once; use GLACIER_IR`
     throw objectsErrors.bad_target({ target, problem })
   }
-  return { ...values, isEncryptionChosen: raw.enableServerSideEncryption !== undefined }
+  return values
 }

@@ -5,11 +5,11 @@ import { test } from 'node:test'
 import { loadConfig } from './load.ts'
 import { s3Options } from './store-options.ts'
 
-test('the options of S3 have the request for encryption only if it is set', () => {
+test('the options of S3 have the addressing only if it is set', () => {
   const args = { text: () => undefined, overrides: () => [] }
-  const chosen = [undefined, 'true', 'false'].map((value) => {
-    const env = { ORBIT_PERSISTENCE_S3_ENABLE_SERVER_SIDE_ENCRYPTION: value }
-    return s3Options(loadConfig({ env, folder: import.meta.dirname, args })).enableServerSideEncryption
+  const chosen = [undefined, 'host'].map((value) => {
+    const env = { ORBIT_PERSISTENCE_S3_ADDRESSING: value }
+    return 'addressing' in s3Options(loadConfig({ env, folder: import.meta.dirname, args }))
   })
-  assert.deepEqual(chosen, [undefined, true, false])
+  assert.deepEqual(chosen, [false, true])
 })

@@ -34,10 +34,8 @@ export function storeOptions(config: Configuration): OpenOptions & { backend: Ba
   }
 }
 
-/** `[persistence.s3]` as options. It leaves out a default request for encryption, which a service may then decline. */
+/** `[persistence.s3]` as options. They may go to a program of 0.9.0 that shares its store, and which knows no `addressing`. */
 export function s3Options(config: Configuration): Partial<S3Config> {
-  const { enableServerSideEncryption, ...others } = s3Settings(config.get)
-  const { origin, value } = config.effective('persistence.s3.enable_server_side_encryption')
-  const isDefault = value === true && (origin.kind === 'default' || origin.isShownDefault)
-  return (isDefault ? others : { ...others, enableServerSideEncryption }) as Partial<S3Config>
+  const { addressing, ...others } = s3Settings(config.get)
+  return (addressing === 'auto' ? others : { ...others, addressing }) as Partial<S3Config>
 }
