@@ -47,7 +47,7 @@ async function copy(t: TestContext, url: string, ...flags: string[]) {
     runInProcess(['import', from, '--url', target.url, ...more], { folder: temporaryFolder(t).path })
   const { code, stdout, stderr } = await again(url, ...flags)
   assert.equal(code, 0, stderr)
-  return { said: stdout + stderr, target: target.client, again }
+  return { said: stderr + stdout, target: target.client, again }
 }
 
 for (const name of Object.keys(programs) as Name[]) {
@@ -79,7 +79,8 @@ for (const name of Object.keys(programs) as Name[]) {
     assert.equal(textsOf(await source.client.call('CONFIG', 'GET', 'notify-keyspace-events'))[1], '')
     await source.run(['SET', 'late', 1])
     run.interrupt()
-    assert.match((await run.finished).stdout, /1 user besides the default one.*^verified: 1 key/ms)
+    const { stdout, stderr } = await run.finished
+    assert.match(stderr + stdout, /1 user besides the default one.*^verified: 1 key/ms)
   })
 
   test(`${name}: keys that expire during the comparisons are no sign of a writer`, needing(name), async (t) => {

@@ -42,8 +42,12 @@ async function succeed(...args: string[]): Promise<string> {
 const exportOf = async (place: readonly string[], ...range: string[]): Promise<Exported[]> =>
   parse(await succeed('export', '-', '--format', 'ndjson', ...place, ...range))
 
-const omissionsOf = async (place: readonly string[]): Promise<string> =>
-  JSON.parse(await succeed('export', 'none.csv', '--force', '--limit', '1', '--json', ...place)).notes.join()
+async function omissionsOf(place: readonly string[]): Promise<string> {
+  const { notes, advice } = JSON.parse(
+    await succeed('export', 'none.csv', '--force', '--limit', '1', '--json', ...place),
+  )
+  return [...notes, ...advice].join()
+}
 
 const tomorrow = Date.now() + 86_400_000
 const many = (prefix: string, length: number): Exported[] =>

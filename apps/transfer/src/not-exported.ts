@@ -15,11 +15,15 @@ import type { Target } from './targets/target.ts'
 const { otherKeys: otherDatabaseKeyspaces } = keyspaceTable.redis
 const serviceKeyspaces = { actors: keyspaceTable.actors.states, orders: keyspaceTable.orders.instruments }
 
-export async function notExported(target: Target): Promise<string[]> {
+/** What a server may hold, but does not report, is added to `advice`. */
+export async function notExported(target: Target, advice: string[] = []): Promise<string[]> {
   const shards =
     target instanceof ShardedTarget ? await target.all() : target instanceof FolderTarget ? [target] : undefined
-  const parts = shards === undefined ? await onServer(target) : inDirectory(target.label, shards)
-  return parts.map((part) => `not exported: ${part}; \`orbit backup\` copies everything`)
+  const unknown: string[] = []
+  const parts = shards === undefined ? await onServer(target, unknown) : inDirectory(target.label, shards)
+  const line = (part: string): string => `not exported: ${part}; \`orbit backup\` copies everything`
+  advice.push(...unknown.map(line))
+  return parts.map(line)
 }
 
 /** Describes the key count of each non-empty database other than `own`, given the text of `INFO keyspace`. */
@@ -29,17 +33,20 @@ export function otherDatabases(info: string, own: number): string[] {
     .map(([, database, keys]) => `${counted(Number(keys), 'key')} in database ${database}`)
 }
 
-async function onServer(target: Target): Promise<string[]> {
+async function onServer(target: Target, unknown: string[]): Promise<string[]> {
   if (!(target instanceof ServerTarget)) return ['any typed keyspaces, actors or orders']
   try {
     const { keyspace = {}, server = {} } = await target.stats()
     const lines = Object.entries(keyspace as object).map(([name, value]) => `${name}:${value}`)
     const facts = server as Record<string, string>
     const services = facts.orbitkv_services?.match(/\w+/g) ?? []
-    return [...otherDatabases(lines.join('\n'), 0), ...services.map((name) => `the ${name} data`), ...unseen(facts)]
+    const typed = facts.orbitkv_has_typed_keyspaces === '1' ? ['the typed keyspaces'] : []
+    unknown.push(...unseen(facts))
+    return [...otherDatabases(lines.join('\n'), 0), ...services.map((name) => `the ${name} data`), ...typed]
   } catch (error) {
     if (!hasCode(error, 'cli.server_error') && !hasCode(error, 'cli.server_password')) throw error
-    return ['any databases other than 0, typed keyspaces, and etcd, actors or orders data (this user may not run INFO)']
+    unknown.push('any typed keyspaces')
+    return ['any databases other than 0, and etcd, actors or orders data (this user may not run INFO)']
   }
 }
 
@@ -48,8 +55,7 @@ function unseen(facts: Readonly<Record<string, string>>): string[] {
   if (facts.orbitkv_version === undefined) return []
   if (facts.orbitkv_shards_total !== undefined && facts.orbitkv_shards !== facts.orbitkv_shards_total)
     return ['any typed keyspaces, and any keys of other databases on other nodes']
-  if (facts.orbitkv_has_typed_keyspaces === undefined) return ['any typed keyspaces']
-  return facts.orbitkv_has_typed_keyspaces === '1' ? ['the typed keyspaces'] : []
+  return facts.orbitkv_has_typed_keyspaces === undefined ? ['any typed keyspaces'] : []
 }
 
 function inDirectory(path: string, shards: readonly FolderTarget[]): string[] {

@@ -147,23 +147,36 @@ export class RecordReader {
 
   /** Notes for the user about the detected dialect and omitted columns. */
   get notes(): string[] {
-    const { unused, doubtfulLine, strayLine, nestedArray, numbers } = this.#lines
-    const escapeLine = this.#escapeLine ?? this.#lines.escapeLine
+    const { unused, doubtfulLine, strayLine } = this.#lines
     const notes = [...this.#lines.notes]
     if (doubtfulLine !== undefined)
       notes.push(`line ${doubtfulLine} suggests that the file has no quoting; if so, import it again with --no-quoting`)
     if (strayLine !== undefined)
       notes.push(
-        `line ${strayLine} may be the rest of an earlier cell, since its quote closes no field; if so, double the quotes in that cell, or pass --backslash-escapes if a backslash precedes them`,
+        `line ${strayLine} may be the rest of an earlier cell, since its quote closes no field; if so, double the quotes in that cell`,
+      )
+    if (unused.size > 0) notes.push(`--value leaves out ${[...unused].join(', ').slice(0, 1000)}`)
+    return notes
+  }
+
+  /** The flags that the file may need. They are no notes, since a script may take any note for an omission. */
+  get advice(): string[] {
+    const { strayLine, nestedArray, numbers, numericHeaderLine } = this.#lines
+    const escapeLine = this.#escapeLine ?? this.#lines.escapeLine
+    const advice: string[] = []
+    if (numericHeaderLine !== undefined)
+      advice.push(
+        `line ${numericHeaderLine} was read as the header, but has a number; for a file without a header, pass --columns`,
       )
     if (escapeLine !== undefined)
-      notes.push(
+      advice.push(
         `line ${escapeLine} has a backslash before a quote; if it is an escape, import the file with --backslash-escapes`,
       )
+    else if (strayLine !== undefined)
+      advice.push(`if a backslash precedes the quotes before line ${strayLine}, pass --backslash-escapes`)
     if (nestedArray !== undefined && (this.#isFirstRejected || this.#tally.records === 1))
-      notes.push(`if the records are nested in the array ${nestedArray}, import the file with --array ${nestedArray}`)
-    if (unused.size > 0) notes.push(`--value leaves out ${[...unused].join(', ').slice(0, 1000)}`)
-    return [...notes, ...(numbers?.notes ?? [])]
+      advice.push(`if the records are nested in the array ${nestedArray}, import the file with --array ${nestedArray}`)
+    return [...advice, ...(numbers?.advice ?? [])]
   }
 
   /** Where the next record begins. */
@@ -283,6 +296,8 @@ interface Findings {
   /** Whether the file has the form of an export. */
   readonly hasEncodedKeys: boolean
   readonly notes: readonly string[]
+  /** The line of a header that has a number, and so may be a record. */
+  readonly numericHeaderLine?: number | undefined
   readonly unused: ReadonlySet<string>
   /** The path of an array of objects in the first JSON record. */
   readonly nestedArray?: string | undefined
@@ -415,10 +430,6 @@ async function openCsv(
   if (extra !== undefined)
     throw refuse(`the column ${JSON.stringify(extra.slice(0, 60))} would be lost`, 'keep whole records with --key key')
   const notes: string[] = []
-  if (columns === undefined && header.record.some(looksNumeric))
-    notes.push(
-      `line ${header.line} was read as the header, but has a number; for a file without a header, pass --columns`,
-    )
   if (columns === undefined && options.headerLine === undefined && headerLine > 1)
     notes.push(`skipped ${counted(headerLine - 1, 'line')} above the header; --header-line overrides this`)
   if (options.delimiter === undefined && delimiter !== ',')
@@ -426,5 +437,6 @@ async function openCsv(
   const hasEncodedKeys =
     (mapping.key ?? mapping.keyTemplate) === undefined && findColumn(header.record, 'encoding') >= 0
   const numbers = new NumericColumns(header.record, untypedColumns(header.record, mapping))
-  return bind(parser, parserAt, mapRow, { newline, notes, unused, hasEncodedKeys, numbers })
+  const numericHeaderLine = columns === undefined && header.record.some(looksNumeric) ? header.line : undefined
+  return bind(parser, parserAt, mapRow, { newline, notes, unused, hasEncodedKeys, numbers, numericHeaderLine })
 }

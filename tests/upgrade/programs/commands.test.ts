@@ -29,6 +29,21 @@ test('import --exact-keys keeps the spaces around a key, and an empty key', asyn
   assert.deepEqual(pairs, ['=4', ' a =1', ' b =3', ' c =5', 'a=2'])
 })
 
+test('an import that omits nothing has no notes, and prints one line', async (t) => {
+  const files = {
+    'numbers.csv': 'id,price,2026\na,3,4\n',
+    'backslash.csv': 'id,size\na,5\\" pipe\n',
+    'order.json': '{"id":"a","items":[{"id":"b"}]}',
+  }
+  const folder = folderWith(t, files)
+  for (const name of Object.keys(files)) {
+    const { stdout } = await orbitOk(['import', name, '--key', 'id', '--json'], { folder })
+    assert.deepEqual(JSON.parse(stdout).notes, [], name)
+  }
+  const { stdout } = await orbitOk(['import', 'numbers.csv', '--key', 'id', '--data', 'other'], { folder })
+  assert.match(stdout, /^imported [^\n]*\n$/)
+})
+
 test('a command seeds the store of a server that may not create it', async (t) => {
   for (const line of ['import rows.csv --key id --value name', 'put a Ada']) {
     const folder = folderWith(t, {

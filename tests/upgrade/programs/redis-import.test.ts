@@ -58,3 +58,10 @@ test('SIGHUP stops an import that a supervisor has started with a log file', { s
   child.kill('SIGHUP')
   assert.deepEqual(await exited, [143, null])
 })
+
+test('the users of the source are no omission', { skip }, async (t) => {
+  const source = await startSource(t)
+  await source.client.call('ACL', 'SETUSER', 'app')
+  const { stdout } = await runInProcess(['import', source.url, '--json'], { folder: temporaryFolder(t).path })
+  assert.deepEqual(JSON.parse(stdout).notes, [])
+})

@@ -59,6 +59,7 @@ const perStore = optional({
 
 const transfer = {
   notes: optional({ type: 'any', means: 'What was omitted, as a list of strings.' }),
+  advice: optional({ type: 'any', means: 'Hints, such as a flag that the file may need, as a list of strings.' }),
   file: text('The file, as given on the command line.'),
   target: text('The data directory or server URL.'),
   finished: boolean('False if it was interrupted.'),

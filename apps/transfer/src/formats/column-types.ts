@@ -84,7 +84,7 @@ export class NumericColumns {
     }
   }
 
-  get notes(): string[] {
+  get advice(): string[] {
     const found = [...this.#candidates].filter((index) => this.#filled.has(index))
     if (found.length === 0) return []
     const types = found

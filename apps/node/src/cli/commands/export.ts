@@ -50,6 +50,7 @@ export async function exportFile(context: Context): Promise<number> {
   const plan = { file, path, output, replaces: args.on('force') }
   const summary = await withTarget(context, 'read', async (target) => {
     const partial = new Set<string>()
+    const advice: string[] = []
     if (target instanceof ServerTarget) target.onPartial = (note) => partial.add(note)
     const sink = format === 'parquet' ? await openParquet(plan, version) : await openLines(plan, format, kept)
     try {
@@ -60,7 +61,8 @@ export async function exportFile(context: Context): Promise<number> {
         records,
         finished,
         left_out: target.keysLeftOut,
-        notes: [...partial, ...(isTyped ? [] : await notExported(target))],
+        notes: [...partial, ...(isTyped ? [] : await notExported(target, advice))],
+        advice,
       }
     } finally {
       await sink.close()
@@ -75,7 +77,7 @@ export async function exportFile(context: Context): Promise<number> {
       `exported ${counted(summary.records, 'record')} of ${summary.target} to ${toOutput ? 'standard output' : file} in ${seconds} s`,
     )
     if (summary.left_out > 0) notes.line(`${counted(summary.left_out, 'key')} without a plain value skipped`)
-    for (const note of summary.notes) notes.line(escapeText(note))
+    for (const note of [...summary.notes, ...summary.advice]) notes.line(escapeText(note))
   }
   if (summary.finished) return exitCodes.ok.code
   if (format === 'parquet') throw stoppedError(interrupts, `${file} was not written; run the same command again`)

@@ -35,7 +35,7 @@ import { stoppedError } from '../../interrupts.ts'
 import { withTarget } from '../../open-target.ts'
 import { Progress } from '../../terminal/progress.ts'
 import { fitKey } from './keys.ts'
-import { type ImportSummary, noCounts, rejectsPathOf, summaryLines } from './summary.ts'
+import { type ImportSummary, noCounts, printAdvice, rejectsPathOf, summaryLines } from './summary.ts'
 
 const rowHint = '; add {row} to the key to keep every record'
 /** A longer record is truncated in the rejects file, where its line number locates the original. */
@@ -72,6 +72,7 @@ export async function importFile(context: Context, format: FileFormat): Promise<
     const summary = await withTarget(context, 'create', (target) => importInto(context, plan, source, target))
     if (json) await output.json(summary)
     else if (summary.finished) await output.lines(fileLines(summary, plan.mapping))
+    printAdvice(context, summary)
     if (summary.finished) return exitCodes.ok.code
     const next = fromInput ? 'standard input cannot be resumed' : 'run the same command to continue'
     throw stoppedError(interrupts, `${counted(summary.records, 'record')} of ${plan.file} imported; ${next}`)
@@ -173,6 +174,7 @@ async function importInto(context: Context, plan: Plan, source: Source, target: 
     ...result.counts,
     rejects_file: result.counts.rejected > 0 ? (rejects?.path ?? null) : null,
     notes: [...lossNotes(result, plan), ...reader.notes],
+    advice: reader.advice,
     seconds: Math.round(clock.monotonic() - startedAt) / 1000,
   }
 }

@@ -22,7 +22,7 @@ import { Progress } from '../../terminal/progress.ts'
 import { watchAbandonment } from './redis-abandonment.ts'
 import { openRecord } from './redis-record.ts'
 import { type RedisTarget, withRedisTarget } from './redis-target.ts'
-import { type ImportSummary, rejectsPathOf, summaryLines } from './summary.ts'
+import { type ImportSummary, printAdvice, rejectsPathOf, summaryLines } from './summary.ts'
 
 interface RedisSummary extends ImportSummary {
   readonly verified: number
@@ -30,8 +30,6 @@ interface RedisSummary extends ImportSummary {
   readonly followed: number
   readonly followed_by: 'events' | 'comparisons' | null
 }
-
-const besidesKeysLabel = 'not imported, since only keys are: '
 
 export async function importRedis(context: Context): Promise<number> {
   const { args, env, notes, output, json, interrupts } = context
@@ -45,6 +43,7 @@ export async function importRedis(context: Context): Promise<number> {
     )
   const { isCutOff, ...summary } = await withRedisTarget(context, (target) => importInto(context, address, target))
   const { finished, mended, records, file } = summary
+  printAdvice(context, summary)
   if (json) await output.json(summary)
   else if (finished) await output.lines(redisLines(summary, isCutOff))
   if (!finished) {
@@ -132,6 +131,7 @@ async function importInto(
     expired,
     rejects_file: rejected > 0 ? (rejects?.current.path ?? null) : null,
     notes,
+    advice: result.besidesKeys.map((part) => `not imported, since only keys are: ${part}`),
     verified,
     mended,
     followed: result.followed,
@@ -163,11 +163,10 @@ async function mayHaveEvicted({ connection }: RedisTarget, isResumed: boolean): 
   return /^evicted_keys:[1-9]/m.test(info) || (isResumed && isCache)
 }
 
-function omissionsOf({ otherDatabases, expiringHashes, besidesKeys, comparison }: MirrorResult): string[] {
+function omissionsOf({ otherDatabases, expiringHashes, comparison }: MirrorResult): string[] {
   const { removed = 0, pendingLeftOut = 0 } = comparison ?? {}
   const { handedBack = 0, idempotency = 0 } = comparison?.streamGaps ?? {}
   const notes = otherDatabases.map((keys) => `not imported: ${keys}`)
-  for (const part of besidesKeys) notes.push(`${besidesKeysLabel}${part}`)
   if (handedBack > 0)
     notes.push(
       `in ${counted(handedBack, 'stream')}, the messages that XNACK handed back now belong to a consumer with an empty name; XAUTOCLAIM takes them`,
@@ -234,8 +233,7 @@ function redisLines(summary: RedisSummary, isCutOff: boolean): string[] {
   const lines = summaryLines(summary, 'key')
   if (followed_by !== null) lines.push(`${counted(followed, 'change')} followed by ${followed_by}`)
   const exception =
-    summary.rejected > 0 ||
-    summary.notes.some((note) => !/ in database \d+$/.test(note) && !note.startsWith(besidesKeysLabel))
+    summary.rejected > 0 || summary.notes.some((note) => !/ in database \d+$/.test(note))
       ? ', except as noted above'
       : ''
   const compared = `${counted(verified, 'key')} compared`

@@ -19,6 +19,8 @@ export interface ImportSummary extends ImportCounts {
   readonly seconds: number
   /** Notes about what was detected or omitted. */
   readonly notes: readonly string[]
+  /** Hints that are no omission of the source's records. Without --json they go to standard error. */
+  readonly advice?: readonly string[]
 }
 
 /** The rejects file for the source `name`; undefined if the first invalid record stops the import. */
@@ -37,4 +39,8 @@ export function summaryLines(summary: ImportSummary, unit: string): string[] {
   if (expired > 0) lines.push(`${thousands(expired)} skipped as expired`)
   if (rejected > 0) lines.push(`${thousands(rejected)} rejected; see ${rejects_file}`)
   return [...lines, ...summary.notes].map(escapeText)
+}
+
+export function printAdvice({ notes, json }: Context, { finished, advice = [] }: ImportSummary): void {
+  if (finished && !json) for (const line of advice) notes.line(escapeText(line))
 }
