@@ -28,6 +28,19 @@ storeTest('each read decodes a record once', async ({ store }) => {
   assert.equal(decoded, 5)
 })
 
+storeTest('a wide record, or one with integer keys, is decoded again, since a copy costs more', async ({ store }) => {
+  const plain = structured<{ city: string; counts: object }>()
+  let decoded = 0
+  const value: typeof plain = { ...plain, decode: (...given) => (++decoded && plain.decode(...given)) as never }
+  const users = asDatabase(store).keyspace('users', { key: utf8, value, indexes: { byCity: { by: (u) => u.city } } })
+  const wide = Object.fromEntries(Array.from({ length: 1000 }, (_, at) => [`key${at}`, at]))
+  for (const counts of [wide, { 90210: 1 }]) {
+    await users.put('ada', { city: 'Oslo', counts })
+    decoded = 0
+    assert.deepEqual([users.index('byCity').get('Oslo')?.value.counts, decoded], [counts, 2])
+  }
+})
+
 storeTest('an index function that changes its argument does not change what is read', async ({ store }) => {
   const post = () => ({
     tags: ['tea', 'coffee'],

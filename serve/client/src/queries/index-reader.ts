@@ -137,7 +137,7 @@ export class IndexReader<Key, Value> {
     const record = { key, value: bytes, revision }
     try {
       const entry = this.#reader.decodeEntry(record)
-      if (check.admits(position, key, isOwn, bytes, 0, bytes.length, plainCopy(entry.value))) return entry
+      if (check.admits(position, key, isOwn, bytes, 0, bytes.length, plainCopy(entry.value, bytes.length))) return entry
     } catch {
       // The check below reports the failure with its context.
     }

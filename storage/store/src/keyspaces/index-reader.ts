@@ -255,7 +255,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     const { codecs } = this.reading
     try {
       const value = codecs.value.decode(bytes, valueStart, valueBytes)
-      if (check.admits(entry, key, revision === 0, bytes, valueStart, valueBytes, plainCopy(value)))
+      if (check.admits(entry, key, revision === 0, bytes, valueStart, valueBytes, plainCopy(value, valueBytes)))
         return { key: codecs.key.decode(key, 0, key.length), value, revision }
     } catch {
       // The check below reports the failure with its context.
