@@ -338,6 +338,8 @@ for (const [side, better] of [
         [[2], 0],
         [[-2], -2],
         [[-5, 2], -5],
+        [[-5, 0], -5],
+        [[-1, -3, 4, 0], -3],
       ] as const) {
         const { id } = await orders.place(placement(`${limits}.`, { side, price: '100', quantity: '10' }))
         const order = { ...first, id }
@@ -352,9 +354,36 @@ for (const [side, better] of [
         await orders.fill({ ...fill, allowLate: true })
         assert.equal((await orders.executions(order)).at(-1)?.price, fill.price)
         assert.partialDeepStrictEqual(await orders.get(order), { filled: '3', price: priceAt(limits.at(-1) ?? 0) })
-        if (limits.length > 1) continue
         await assert.rejects(orders.fill({ ...fill, price: priceAt(worst - 1), allowLate: true }), code('fill_price'))
       }
     })
   }
 }
+
+test('a limit in between counts in its own batch and after a restart, but only while its event is near enough', async (t) => {
+  const { embedded, options } = await setUp(t)
+  const amend = (price: string): Command => ({ type: 'amend', ...first, price })
+  const fill = (price: string): Command => ({ ...late, quantity: '1', price })
+  const outcomes = async (commands: Command[]) => (await embedded.orders.execute(commands)).map(outcomeOf)
+  const others = async (name: string) => {
+    for (const half of [1, 2])
+      await outcomes(
+        Array.from({ length: 10_000 }, (_, n) => ({
+          type: 'place',
+          ...placement(`${name} ${half} ${n}`, { price: '200' }),
+        })),
+      )
+  }
+  const results = await outcomes([amend('107'), amend('100'), fill('107'), fill('108')])
+  assert.deepEqual(results.slice(2), ['partially_filled', 'orders.fill_price'])
+  await outcomes([amend('105')])
+  await others('before')
+  await outcomes([amend('103'), amend('100')])
+  await others('after')
+  await embedded.orders.cancel(first)
+  for (const _ of [1, 2]) {
+    await embedded.orders.archiveNow()
+    await embedded.reopen(options)
+    assert.deepEqual(await outcomes([fill('104'), fill('103')]), ['orders.fill_price', 'cancelled'])
+  }
+})

@@ -341,7 +341,7 @@ export class Executor {
         instrument,
         row,
         type,
-        takenBy(command, instrument, instrument.open.rows.view, recordOf(row), executedAt, this.#book.kept),
+        takenBy(command, instrument, instrument.open.rows.view, recordOf(row), executedAt, this.#book),
       )
     }
   }
@@ -364,7 +364,7 @@ export class Executor {
     const before = recordForLateFill(instrument, command, found, this.#archived)
     assertVersion(before, 0, 'version', command.version)
     assertNoIgnoredTerms(command, before, 0)
-    const taken = { ...takenBy(command, instrument, before, 0, this.#nowMs, this.#book.kept), isLate: true }
+    const taken = { ...takenBy(command, instrument, before, 0, this.#nowMs, this.#book), isLate: true }
     this.#book.fillFinished(instrument, this.#writeTaking(instrument, before, 0, 'fill', taken), before)
   }
 

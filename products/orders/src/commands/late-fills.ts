@@ -9,18 +9,21 @@
 import { OrbitError } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
 import { clusterVersions } from '@orbitkv/routing'
+import type { Book } from '../book/book.ts'
 import type { Instrument } from '../book/instruments.ts'
 import { isRejection, ordersErrors } from '../errors.ts'
-import { type Archived, finishedOrderOf, type KeptEvent, type KeptEvents } from '../events/kept.ts'
+import { someEventBetween } from '../events/events.ts'
+import { type Archived, finishedOrderOf, type KeptEvent } from '../events/kept.ts'
+import { orderOf, sequenceOf } from '../format/chunks.ts'
 import {
   Amounts,
+  amountAt,
   idOf,
-  isFinished,
   lengthOf,
   offsets,
   priceScaleOf,
+  priorityOf,
   quantityScaleOf,
-  readAmounts,
   readPlacedAmounts,
   recordBytesMax,
   setId,
@@ -34,7 +37,7 @@ import {
 import { copyWords, setU48 } from '../format/schema.ts'
 import { needsUpgrade } from '../format/v1.ts'
 import type { Order } from '../types.ts'
-import { type Amount, subtract } from './amounts.ts'
+import { type Amount, rescale, subtract } from './amounts.ts'
 import { CommandDraft } from './draft.ts'
 
 export const reportsNeedUpgrade = (): Error => needsUpgrade('reportId or allowLate', clusterVersions.seventh)
@@ -164,23 +167,43 @@ export function recordForLateFill(
 }
 
 /**
- * Whether some limit of the order may have allowed this price. Its record has only the first limit and the last. If those differ, and it has
- * been amended or reduced more than once, it may have had any other in between.
+ * Whether the store can show that some limit of the order has allowed this price. The record has the first limit and the last. Those in
+ * between are only in the instrument's events, which may have been trimmed, and of which only so many are searched.
  */
-export function mayHaveAllowed(
-  kept: KeptEvents,
-  instrument: Instrument,
-  view: DataView,
-  order: number,
-  price: Amount,
-): boolean {
-  const isWithin = (limit: Amount): boolean => (sideOf(view, order) === 'buy' ? price <= limit : price >= limit)
-  const { price: lastLimit, placedPrice, placedQuantity } = readAmounts(view, order, instrument.open, new Amounts())
-  const knowsFirstLimit = placedQuantity !== 0
-  if (isWithin(lastLimit) || (knowsFirstLimit && isWithin(placedPrice))) return true
-  if (knowsFirstLimit && placedPrice === lastLimit) return false
-  const changeCount = versionOf(view, order) - 1 - Number(isFinished(view, order))
-  return changeCount - kept.executions(instrument, idOf(view, order), 0, Infinity).length > Number(knowsFirstLimit)
+export function hasAllowed(book: Book, instrument: Instrument, view: DataView, order: number, price: Amount): boolean {
+  const { open } = instrument
+  const id = idOf(view, order)
+  const isBuy = sideOf(view, order) === 'buy'
+  const allows = (source: DataView, at: number, offset: typeof offsets.price | typeof offsets.placedPrice): boolean => {
+    // The rules may have had more decimals at that time.
+    const scale = Math.max(open.priceScale, priceScaleOf(source, at))
+    const limit = rescale(amountAt(source, at, offset), priceScaleOf(source, at), scale)!
+    const units = rescale(price, open.priceScale, scale)!
+    return isBuy ? units <= limit : units >= limit
+  }
+  const knowsFirstLimit = amountAt(view, order, offsets.placedQuantity) !== 0
+  if (allows(view, order, offsets.price) || (knowsFirstLimit && allows(view, order, offsets.placedPrice))) return true
+  return someEventBetween(
+    book,
+    instrument,
+    id,
+    lastLimitSequence(book, instrument, priorityOf(view, order)),
+    (chunk, event) => {
+      const at = orderOf(chunk, event)
+      return idOf(chunk, at) === id && allows(chunk, at, offsets.price)
+    },
+  )
+}
+
+/** Every new limit gives its order a new priority. A record that was rebuilt from the archive points to an event that leads to it. */
+function lastLimitSequence(book: Book, instrument: Instrument, priority: number): number {
+  let earlier = priority
+  const pointsBack = (chunk: DataView, event: number): boolean => {
+    earlier = priorityOf(chunk, orderOf(chunk, event))
+    return earlier < priority
+  }
+  while (someEventBetween(book, instrument, priority - 1, priority + 1, pointsBack)) priority = earlier
+  return priority
 }
 
 /** Rebuilds a record. Only the receipt has the original terms, and only the row has the last ones. */
@@ -202,6 +225,8 @@ function writeArchived(row: Order, receipt: KeptEvent, { name, open }: Instrumen
   writeAmounts(record, 0, open, amounts)
   setId(record, 0, row.id)
   setState(record, 0, row.state)
+  // The priority is not archived. See `lastLimitSequence`.
+  setU48(record, offsets.priority, sequenceOf(receipt.view, receipt.event))
   record.setUint32(offsets.version, row.version, true)
   for (const time of ['createdAt', 'updatedAt', 'expiresAt'] as const) setU48(record, offsets[time], row[time])
 }

@@ -1,13 +1,13 @@
 /** Checks the price and quantity that a fill, a partial cancel or a trade takes from its orders. */
 
+import type { Book } from '../book/book.ts'
 import type { Instrument } from '../book/instruments.ts'
 import { ordersErrors } from '../errors.ts'
-import type { KeptEvents } from '../events/kept.ts'
 import type { Taken } from '../format/chunks.ts'
 import { idOf, priceOf, sideOf, unfilledOf } from '../format/record.ts'
 import { type Amount, isMultiple, subtract } from './amounts.ts'
 import type { CommandDraft } from './draft.ts'
-import { mayHaveAllowed } from './late-fills.ts'
+import { hasAllowed } from './late-fills.ts'
 
 /** Parses and checks what a `fill` or `reduce` takes from the order whose record is at `order`. */
 export function takenBy(
@@ -16,13 +16,13 @@ export function takenBy(
   view: DataView,
   order: number,
   executedAt: number,
-  kept: KeptEvents,
+  book: Book,
 ): Taken {
   const type = command.type === 'fill' ? 'fill' : 'reduce'
   const quantity = instrument.rules.quantity.units(command.quantity)
   const limit = priceOf(view, order, instrument.open)
   const price = type === 'reduce' || !command.price.isGiven ? limit : executionPrice(instrument, limit, command)
-  const isFromBefore = command.allowLate && price !== limit && mayHaveAllowed(kept, instrument, view, order, price)
+  const isFromBefore = command.allowLate && price !== limit && hasAllowed(book, instrument, view, order, price)
   checkTaking(instrument, view, [order], type, isFromBefore ? limit : price, quantity)
   return { price, quantity, executedAt, reportId: command.reportId.isGiven ? command.reportId : undefined }
 }

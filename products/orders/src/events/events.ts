@@ -8,7 +8,7 @@ import type { Book } from '../book/book.ts'
 import type { Instrument } from '../book/instruments.ts'
 import { integerIn } from '../commands/checks.ts'
 import { TextInput } from '../commands/draft.ts'
-import { ordersErrors } from '../errors.ts'
+import { asUnreadable, ordersErrors } from '../errors.ts'
 import {
   chunkEventsMax,
   copyKept,
@@ -26,7 +26,7 @@ import { type EventPage, type EventQuery, limits, type OrderEvent } from '../typ
 import type { Span } from './outbox.ts'
 
 const pageEventsMax = 1000
-/** Limits the events scanned for a page that is filtered by user. Other users' events are skipped without decoding. */
+/** Limits the events scanned for a search, or for a page that is filtered by user. Other events are skipped without decoding. */
 const scannedEventsMax = 20_000
 const trimStepBytes = 128 * KiB
 const user = new TextInput('user', limits.userBytesMax)
@@ -59,6 +59,35 @@ export function readEvents({ owner, instruments }: Book, query: EventQuery): Eve
   if (skippedUpTo > 0 && owner.get(keyspaces.events, key, 0, key.length) === undefined)
     throw ordersErrors.events_trimmed({ instrument: instrument.name, trimmed: skippedUpTo })
   return { events, sequence }
+}
+
+/**
+ * Searches the events between two sequence numbers, including those of the present transaction. It looks only at the `scannedEventsMax`
+ * before the second number, and not at those that have been trimmed. Throws `orders.unreadable`.
+ */
+export function someEventBetween(
+  { owner, events }: Book,
+  instrument: Instrument,
+  after: number,
+  before: number,
+  matches: (view: DataView, event: number) => boolean,
+): boolean {
+  const first = Math.max(after + 1, before - scannedEventsMax)
+  if (first >= before) return false
+  const isMatch = (view: DataView, event: number): boolean =>
+    sequenceOf(view, event) >= first && sequenceOf(view, event) < before && matches(view, event)
+  if (instrument.before !== undefined && instrument.pending.some((event) => isMatch(events.view, event))) return true
+  try {
+    for (const record of owner.range(keyspaces.events, keysFrom(instrument.number, first))) {
+      const chunk = chunkOf(record, keyspaces.events, instrument)
+      for (let event = firstEvent; event < chunk.byteLength; event = endOf(chunk, event))
+        if (isMatch(chunk, event)) return true
+      if (numberInKey(record) >= before - 1) break
+    }
+  } catch (error) {
+    throw asUnreadable(instrument.name, error)
+  }
+  return false
 }
 
 /**
