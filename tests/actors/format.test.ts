@@ -157,8 +157,10 @@ test('the queued runs of format 5 keep their order', async (t) => {
 test('the queued children and the failed runs of format 5 heed cancellations and report a stale retry', async (t) => {
   const clock = new SimulatedClock(goldenTime + day)
   const reports: string[] = []
-  const onError = (error: unknown) => void reports.push(`${Object(error).code} ${Object(error).details.actor}`)
-  const options = { actors: [Till, Cart], store: { clock }, onError }
+  t.mock.method(process, 'emitWarning', (one: unknown) =>
+    reports.push(`${Object(one).code} ${Object(one).details?.actor}`),
+  )
+  const options = { actors: [Till, Cart], store: { clock }, onError() {} }
   const actors = await openActors(copyOfFixture(t, 'actors-v5-cancellations'), options)
   t.after(() => actors.close())
   const headers = Array.from(actors.store.owner.range(363, {}), (record) => Buffer.from(copyValue(record))).join()

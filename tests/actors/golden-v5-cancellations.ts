@@ -25,6 +25,8 @@ export const Cart = defineActor({
   strict: true,
   state: () => ({ edits: 0 }),
   shared: ['cancel'],
+  queueCalls: true,
+  alwaysCompensate: true,
   methods: {
     begin: (ctx, method: string) => ctx.start('job', { method }),
     edit: (ctx) => ++ctx.state.edits,

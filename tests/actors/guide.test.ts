@@ -134,6 +134,7 @@ test('a double click on pay charges once', async (t) => {
 
 test('pay sends one key and charges once, also after an outage and a resend', async (t) => {
   const actors = await open(t, 'pay.ts')
+  const warn = t.mock.method(process, 'emitWarning', () => {})
   const keys = new Set<string>()
   let charges = 0
   services.mail = (_: number, key: string) => keys.add(key) && assert.fail('the payment service is down')
@@ -144,7 +145,7 @@ test('pay sends one key and charges once, also after an outage and a resend', as
   for (const letter of (await actors.deadLetters.list()).letters) await actors.deadLetters.resend(letter)
   await actors.settle()
   assert.deepEqual([keys.size, charges, await actors.call('till', 'a', 'receipt')], [1, 1, 'receipt 1'])
-  assert.equal(actors.errors.filter((error) => Object(error).code === 'actors.stale_retry').length, 2)
+  assert.equal(warn.mock.calls.filter((call) => Object(call.arguments[0]).code === 'actors.stale_retry').length, 2)
 })
 
 test('the order is paid exactly if it was charged, wherever it is cancelled', async (t) => {

@@ -32,7 +32,7 @@ export type Embedded<OwnStore extends Store> = ActorGateway & {
   close(): Promise<void>
 }
 
-const losses = ['actors.signals_dropped', 'actors.work_dropped', 'actors.run_replaced', 'actors.stale_retry']
+const losses = ['actors.signals_dropped', 'actors.work_dropped', 'actors.run_replaced']
 
 /** Starts embedded actors. It validates the definitions and settings before it opens the store. */
 export async function embedActors<OwnStore extends Store>(
@@ -52,6 +52,7 @@ export async function embedActors<OwnStore extends Store>(
         (code === 'actors.run_cancelled' && details.isInDoubt) || (code === 'actors.call_in_doubt' && details.step)
       const isLoss = losses.includes(code) || details.reminder !== undefined || isInDoubt
       if (method === 'onDisconnect' || method === 'onError' || isLoss) onError(error)
+      else if (code === 'actors.stale_retry') process.emitWarning(error)
     },
   })
   const store = await openStore()

@@ -234,10 +234,9 @@ test('the order of exclusive methods does not depend on which read misses', asyn
   assert.ok(misses > 0)
 })
 
-test('a connection opens and ends during a step, unless it has a hook or the type has no shared methods', async (t) => {
+test('a connection opens during a step, unless it has a hook or the type has no shared methods, and ends after it', async (t) => {
   for (const [options, opensAtOnce] of [
     [{}, true],
-    [{ onDisconnect() {} }, true],
     [{ onConnect() {} }, false],
     [{ shared: undefined }, false],
   ] as const) {
@@ -254,7 +253,7 @@ test('a connection opens and ends during a step, unless it has a hook or the typ
       assert.equal(await Object(page.actor).peek(count), 1)
       page.close()
       await world.pass(4000)
-      assert.equal(await world.actors.call('s', 'a', 'peek', [count]), 'onDisconnect' in options ? 1 : 0)
+      assert.equal(await world.actors.call('s', 'a', 'peek', [count]), 1)
     }
     ended.open()
     await page.ready

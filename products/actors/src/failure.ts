@@ -65,6 +65,14 @@ export function migrationFailureOf(error: unknown, actor: ActorName, method: str
   return Object.assign(failure, { details: { ...failure.details, inMigration: true } })
 }
 
+export const isRoutingError = (error: unknown): error is OrbitError =>
+  error instanceof OrbitError && error.code.startsWith('routing.')
+
+/** Marks a routing error that a method has got from another database, so that its caller does not take it for an outage of the actor. */
+export function asMethodError(error: OrbitError): OrbitError {
+  return Object.assign(error, { details: { ...error.details, inMethod: true } })
+}
+
 /** Marks a failure as one that no further attempt can fix. */
 export function asTerminal(failure: OrbitError): OrbitError {
   return Object.assign(failure, { details: { ...failure.details, terminal: true } })

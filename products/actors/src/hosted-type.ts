@@ -40,6 +40,8 @@ export interface TypeManifest extends TypeInfo, RetryPolicy, RuleOptions {
   readonly reentrant: boolean | readonly string[]
   readonly exclusive?: readonly string[] | undefined
   readonly shared?: readonly string[] | undefined
+  readonly queueCalls?: boolean | undefined
+  readonly alwaysCompensate?: boolean | undefined
   readonly timeoutMs: number
   readonly eventsMax: number
   readonly errors: 'all' | 'public'
@@ -61,6 +63,8 @@ export function manifestOf(definition: ActorDefinition<unknown>): TypeManifest {
     // A method may be called `onRequest` too, and the name then means that method.
     exclusive: definition.exclusive?.map((name) => (Object.hasOwn(definition.methods, name) ? name : requestMethod)),
     shared: definition.shared,
+    queueCalls: definition.queueCalls,
+    alwaysCompensate: definition.alwaysCompensate,
     timeoutMs: definition.timeout ?? 30 * second,
     eventsMax: definition.eventsMax ?? 1000,
     errors: definition.errors ?? 'all',

@@ -76,7 +76,7 @@ export interface Origin {
   readonly parent?: Parent | undefined
   /** How long the reply `runMarker` is held back while the run only takes steps. An older node replies at once. */
   readonly stayMs?: number | undefined
-  /** After how long a call that waits for an exclusive method is stored as a queued run. Only at cluster version 8. */
+  /** After how long a call that waits for an exclusive method is stored as a queued run. It needs `queueCalls` and cluster version 8. */
   readonly queueMs?: number | undefined
   /** Comes with `queueMs`, and tells the parent from a later run with the same id. */
   readonly parentSequence?: number | undefined

@@ -1,4 +1,4 @@
-/** A run's call of an exclusive method that has to wait for its turn. */
+/** A run's call of an exclusive method that has to wait for its turn, with `queueCalls`. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -9,7 +9,7 @@ import { gate, outcomeOf, type Script, scripted } from './world-suite.ts'
 const timeout = 1000
 
 async function open(...args: Parameters<typeof openLists>) {
-  const lists = await openLists(args[0], { timeout, ...args[1] })
+  const lists = await openLists(args[0], { timeout, queueCalls: true, ...args[1] })
   const { world, type, call, script } = lists
   return {
     ...lists,
@@ -104,7 +104,7 @@ test('a cycle of holders through a child is broken', async (t) => {
 for (const strict of [true, false]) {
   test(`a child does not begin once its parent is cancelled: ${strict ? 'strict' : 'default'} parent`, async (t) => {
     const { world, type, script, start, go, log, note } = await open(t)
-    const parents = scripted({ name: 'parent', strict, timeout })
+    const parents = scripted({ name: 'parent', strict, timeout, queueCalls: true })
     await world.downtime(0, [type, parents.type])
     const parent = { ...job, type: 'parent' }
     const charge = script(note('charged'))

@@ -1,4 +1,4 @@
-/** Cancellations and retries of a run that awaits no entry: it has made only nested calls, or it has failed. */
+/** Cancellations and retries of a run that awaits no entry: it has made only nested calls, or it has failed. All have `alwaysCompensate`. */
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
@@ -12,7 +12,7 @@ type Context = Parameters<Script>[0]
 
 /** `send` calls a method of another actor, which notes a word. That call waits for `busy`, and fails while `outside.isDown`. */
 async function open(t: TestContext, options: object = {}) {
-  const lists = await openLists(t, options)
+  const lists = await openLists(t, { alwaysCompensate: true, ...options })
   const { type, script, log, call } = lists
   const outside = { isDown: false, busy: Promise.resolve() }
   const work = (word: string) => (outside.isDown ? Promise.reject(new TerminalError('down')) : log.push(word))
@@ -115,8 +115,13 @@ test('a retry is reported once if, and only if, what its run has read has change
     [(ctx) => ctx.keys.list({ prefix: 'receipt ' }), (ctx) => ctx.keys.set('other', 1), 0],
     [(ctx) => ctx.keys.set('own', [ctx.keys.get('own'), ++ctx.state.n].length), () => {}, 0],
   ]
+  const reports: unknown[] = []
+  t.mock.method(process, 'emitWarning', (warning: unknown) => void reports.push(Object(warning).code))
   for (const [read, change, reportCount] of reads) {
-    const { world, start, go, outside, work, log } = await open(t)
+    const failures: string[] = []
+    const { world, start, go, outside, work, log } = await open(t, {
+      onError: (error: Error) => failures.push(Object(error).code),
+    })
     outside.isDown = true
     await start(async (ctx) => {
       read(ctx)
@@ -128,8 +133,12 @@ test('a retry is reported once if, and only if, what its run has read has change
     await runsOf(world.actors).retry(job)
     await go('rival')
     await world.pass(200)
-    const reports = world.errors.filter((error) => Object(error).code === 'actors.stale_retry')
-    assert.deepEqual([log, reports.length], [['charged'], reportCount], String(read))
+    assert.deepEqual(
+      [log, reports.splice(0)],
+      [['charged'], Array(reportCount).fill('actors.stale_retry')],
+      String(read),
+    )
+    assert.ok(!failures.includes('actors.stale_retry'))
   }
 })
 

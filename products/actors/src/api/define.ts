@@ -43,6 +43,8 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
   exclusive: (value, definition) => checkStrictList(value, definition, definition.onRequest && 'onRequest'),
   shared: (value, definition) => checkStrictList(value, definition) ?? checkShared(definition),
   children: (value) => unless(value === 'wait', 'must be wait'),
+  queueCalls: checkBoolean,
+  alwaysCompensate: checkBoolean,
   version: checkInteger(1, 2 ** 31),
   migrations: checkMigrations,
   schema: (value) => unless(isSchema(value), 'must be a Standard Schema'),

@@ -283,6 +283,16 @@ export interface ActorDefinition<
   readonly shared?: readonly string[]
   /** With `wait`, a run commits and lets other calls run while it awaits a child. `strict` includes this. */
   readonly children?: 'wait'
+  /**
+   * When a run of this type calls an exclusive method outside a step, the call waits for its turn instead of failing with `actors.busy`.
+   * Default: false.
+   */
+  readonly queueCalls?: boolean
+  /**
+   * Gives `actors.run_cancelled` also to a run that has made only nested calls, and to the retry of a failed run that a shared method
+   * has cancelled, so that they can compensate. Default: false.
+   */
+  readonly alwaysCompensate?: boolean
   /** The version of the state's schema. Default: 1. */
   readonly version?: number
   /** `migrations[n]` turns a state of version n - 1 into one of version n. */

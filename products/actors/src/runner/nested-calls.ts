@@ -3,6 +3,7 @@
 import { toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import { digest } from '../digest.ts'
+import { isRoutingError } from '../failure.ts'
 import { type NestedCall, runMarker } from '../journal-types.ts'
 import { type Outcome, resultOf } from '../protocol.ts'
 import type { BegunEntries } from './begun-entries.ts'
@@ -25,6 +26,8 @@ export class NestedCalls {
   readonly replies: (() => void)[] = []
   readonly unsent = new Map<number, PendingCall>()
   inFlight = 0
+  /** Whether one of the calls has failed with a routing error. */
+  hasMetOutage = false
   /** The number of calls in the journal. */
   count = 0
   /** Present in a stored run. */
@@ -130,7 +133,10 @@ export class NestedCalls {
           : sent.then((text) => (text === runMarker ? stayFor(turn, message) : text))
       reply.then(
         (result) => arrive({ result }, result.length, () => resolve(result)),
-        (error: unknown) => arrive({ error: toPlainError(error) }, 0, () => reject(error)),
+        (error: unknown) => {
+          this.hasMetOutage ||= isRoutingError(error)
+          arrive({ error: toPlainError(error) }, 0, () => reject(error))
+        },
       )
     }
   }

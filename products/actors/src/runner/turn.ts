@@ -29,7 +29,7 @@ import type {
   TurnStart,
 } from '../code.ts'
 import { randomKey } from '../digest.ts'
-import { failureOf, migrationFailureOf, reasonOf, shownCharsMax } from '../failure.ts'
+import { asMethodError, failureOf, isRoutingError, migrationFailureOf, reasonOf, shownCharsMax } from '../failure.ts'
 import { cancelledMarker } from '../journal-types.ts'
 import { labelOf } from '../protocol.ts'
 import type { RunRules } from '../rules.ts'
@@ -450,7 +450,7 @@ export class RunnerTurn implements KeySource {
   /** A nested call takes effect even if the method throws right after making it. */
   #failMethod(error: unknown): Error {
     if (!this.#isEnded && !this.isReplaying) this.#journal?.calls.send()
-    return this.fail(error)
+    return this.fail(isRoutingError(error) && !this.#journal?.calls.hasMetOutage ? asMethodError(error) : error)
   }
 
   fail(error: unknown): Error {

@@ -143,6 +143,8 @@ export class Activation {
   sharedInstance(job: Job): Instance | undefined {
     const { instance, isActive } = this
     if (!isActive || instance === undefined || !isSharedJob(instance.type, job)) return undefined
+    // The connections must not change under a method that has listed them.
+    if (job.kind === 'hook' && this.mailbox.holder?.turn?.hasListedConnections) return undefined
     const isBusy = this.mailbox.holder !== undefined || this.mailbox.isPaused
     return instance.status === 'current' || (instance.status === 'outdated' && isBusy) ? instance : undefined
   }

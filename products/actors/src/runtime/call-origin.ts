@@ -31,7 +31,7 @@ export function originOf(attempt: Attempt, turn: ShardTurn, job: Job, { signal }
   if (signal === undefined) return origin
   const parent = { type, id, run: attempt.runId, signal }
   if (stored?.rules.staysCancelled && stored.phase !== 'active') return { ...origin, parent, isCancelled: true }
-  if (router.clusterVersion < clusterVersions.eighth) return { ...origin, parent }
+  if (!turn.type.manifest.queueCalls || router.clusterVersion < clusterVersions.eighth) return { ...origin, parent }
   const leftMs = turn.timeoutMs - turn.runningMs(clock.monotonic())
   const queueMs = Math.max(1, Math.floor(limitShare * leftMs))
   return { ...origin, parent, queueMs, parentSequence: stored?.header.sequence }

@@ -1,6 +1,7 @@
 /**
- * A run that is cancelled before its first entry, or after it has failed, may have only nested calls ahead of it. The calls that it has
- * already sent get their replies, since they may have taken effect. Its next call then tells it of the cancellation, as an entry would.
+ * With `alwaysCompensate`, a run goes on if it is cancelled before its first entry, or after it has failed. It may have only nested calls
+ * ahead of it. The calls that it has already sent get their replies, since they may have taken effect. Its next call then tells it of
+ * the cancellation, as an entry would.
  *
  * Other calls after that are its compensation. Those of a method that has been refused are not, so that a loop cannot go on with its work.
  */

@@ -59,7 +59,7 @@ export async function sendThroughOutages(
 }
 
 function isOutage(error: unknown): boolean {
-  if (!(error instanceof OrbitError) || error.code === 'routing.timeout') return false
+  if (!(error instanceof OrbitError) || error.code === 'routing.timeout' || error.details.inMethod) return false
   return /^routing\.|^actors\.not_(deployed|running)$/.test(error.code)
 }
 

@@ -1,6 +1,7 @@
 /**
- * A run's call of an exclusive method waits in memory like any other call, and its parent stays busy. Just before either side's timeout
- * would end that wait, the call is stored as a queued run. It is then a child, so its parent waits for as long as it takes.
+ * A run's call of an exclusive method waits in memory like any other call, and its parent stays busy. If the parent's type has
+ * `queueCalls`, the call is stored as a queued run just before either side's timeout would end that wait. It is then a child, so its
+ * parent waits for as long as it takes.
  *
  * Invariants:
  * 1. The run keeps the call's place in the queue, also through a restart.

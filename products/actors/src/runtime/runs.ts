@@ -166,8 +166,9 @@ export class Runs {
       turn.stored?.stays?.release()
       this.#environment.shard.clock.after(cancelGraceMs, () => {
         if (attempt?.turn !== turn || turn.checkpoints !== checkpoints) return
-        if (turn.stored !== undefined && turn.stored.phase !== 'cancelling') return
-        const isCalling = turn.callees.length > 0 || turn.replyCount !== replyCount
+        const { alwaysCompensate } = turn.type.manifest
+        if (alwaysCompensate && turn.stored !== undefined && turn.stored.phase !== 'cancelling') return
+        const isCalling = turn.callees.length > 0 || (alwaysCompensate && turn.replyCount !== replyCount)
         if (isCalling || turn.isStaying || turn.isAtCheckpoint) this.interrupt(actor, id, reason, false)
         else attempt.abort(reason)
       })

@@ -171,7 +171,8 @@ export class ActorService implements Service<ActorRequest> {
       onFailure({ type, id }, method, error) {
         const { registry, onFailure } = options
         onFailure({ type, id }, method, error)
-        if (!registry.find(type)?.hasHook('onError')) return
+        // A stale retry is only a warning, since nothing has failed.
+        if (!registry.find(type)?.hasHook('onError') || error.code === 'actors.stale_retry') return
         inEmptyContext(() => registry.reportError({ type, id }, method, error)).catch((failure) =>
           onFailure({ type, id }, 'onError', failure),
         )

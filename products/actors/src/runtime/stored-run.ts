@@ -346,16 +346,19 @@ export class StoredRun {
 
   /**
    * The method learns of it at its pending or next entries, or as cancelled-calls.ts describes, and is then left to compensate. A run
-   * that has no code to tell ends at once. With `keepsFailed`, a failed run stays, and learns of it when it is retried.
+   * that has no code to tell ends at once. With `keepsFailed` a failed run stays, and only with `alwaysCompensate` does its retry learn of it.
    */
   cancel(keepsFailed = false): void {
     const { registry, runs } = this.environment
     const { failure, method, stepCount, sent = [] } = this.header
     const { cancellation } = this
+    const type = registry.find(this.address.type)
+    const alwaysCompensates = type?.manifest.alwaysCompensate === true
+    if (keepsFailed && failure !== undefined && !alwaysCompensates) return
     const hasWaited = stepCount > 0 || runs.hasStayed(this.address, this.id)
     // A node of an earlier release would let the run go on with its calls.
-    const hasCalled = sent.length > 0 && this.batch.clusterVersion >= clusterVersions.eighth
-    const hasCode = (hasWaited || hasCalled) && registry.find(this.address.type)?.hasMethod(method)
+    const hasCalled = alwaysCompensates && sent.length > 0 && this.batch.clusterVersion >= clusterVersions.eighth
+    const hasCode = (hasWaited || hasCalled) && type?.hasMethod(method)
     const isOver = failure === undefined ? !hasCode : !keepsFailed
     if (isOver) {
       this.#dropLetter()
@@ -379,7 +382,7 @@ export class StoredRun {
   retry(): boolean {
     const { failure, receipt, method, sent = [] } = this.header
     if (failure === undefined) return false
-    if (this.phase !== 'active' && this.header.stepCount + sent.length === 0) {
+    if (this.header.callsBeforeCancel !== undefined && this.header.stepCount + sent.length === 0) {
       this.cancel()
       return true
     }

@@ -72,6 +72,7 @@ export class ShardTurn implements TurnHost {
   /** Whether the actor has a state record. */
   isStored = false
   hasCalled = false
+  hasListedConnections = false
   /** How many of its nested calls have ended. */
   replyCount = 0
   wasSuspended = false
@@ -256,6 +257,7 @@ export class ShardTurn implements TurnHost {
 
   connections(): string {
     this.#enter()
+    this.hasListedConnections = true
     return this.#environment.listConnections(this.#activation.address, this.#job)
   }
 
