@@ -155,13 +155,6 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
     },
     {
       tests: [
-        'products/actors/src/exclusive.test.ts: a failed run gives up its place, outlasts a shared Cancel, and queues again when it is retried',
-      ],
-      program: 'cancelled-failed-run.test.ts',
-      wrongResult: /a cancelled mailing was sent/,
-    },
-    {
-      tests: [
         'storage/backup/src/backup.fault.test.ts: too little space, no backup, an unknown store and several stores each have their own error',
         'tests/cli/backup.test.ts: backup and restore with a directory',
         'tests/cli/backup.test.ts: backup and restore on S3, encrypted',
