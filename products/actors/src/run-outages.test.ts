@@ -14,9 +14,9 @@ const add: Script = (ctx) => outcomeOf(ctx.call(Counter, 'c').add(1))
 async function host(t: TestContext) {
   const { type, script } = scripted({ strict: true, timeout, attempts: 1 })
   const world = new World(t)
-  const { actors, startCalleesLate } = await world.host([type, Counter])
+  const { actors, router, startCalleesLate } = await world.host([type, Counter])
   const call = (code: Script) => actors.call('s', 'a', 'run', [script(code)], { idempotencyKey: String(script(code)) })
-  return { world, actors, script, call, startCalleesLate }
+  return { world, actors, router, type, script, call, startCalleesLate }
 }
 
 test('no outage reaches a run, a step or a reminder, however long it lasts', async (t) => {
@@ -58,4 +58,24 @@ test('a plain call outlasts a short outage and gets the error of a long one, and
     startCalleesLate(ms)
     assert.equal((await Promise.all([call(add), world.pass(timeout)]))[0], expected)
   }
+})
+
+test('an outage that a plain callee meets does not reach the run above it', async (t) => {
+  const { world, actors, script, call, type, router } = await host(t)
+  const { locator } = router
+  let isDown = true
+  const locate: typeof locator.locate = (...args) => ({
+    call: (one) =>
+      isDown && Object(one.request).type === 'counter'
+        ? Promise.reject(routingErrors.no_such_service({ shard: 0, service: 'actors' }))
+        : locator.locate(...args)!.call(one),
+  })
+  router.locator = { slots: locator.slots, locate }
+  const relay = script((ctx) => ctx.call(Counter, 'c').add(1))
+  const saga = script((ctx) => outcomeOf(ctx.call(type, 'b').run(relay)))
+  await call((ctx) => ctx.start('job', { method: 'run', args: [saga] }))
+  await world.pass(2 * timeout)
+  isDown = false
+  await world.pass(10 * timeout)
+  assert.partialDeepStrictEqual(await runsOf(actors).find(job), { result: 1 })
 })
