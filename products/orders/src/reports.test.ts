@@ -367,12 +367,7 @@ test('a limit in between counts in its own batch and after a restart, but only w
   const outcomes = async (commands: Command[]) => (await embedded.orders.execute(commands)).map(outcomeOf)
   const others = async (name: string) => {
     for (const half of [1, 2])
-      await outcomes(
-        Array.from({ length: 10_000 }, (_, n) => ({
-          type: 'place',
-          ...placement(`${name} ${half} ${n}`, { price: '200' }),
-        })),
-      )
+      await outcomes(Array.from({ length: 10_000 }, (_, n) => placement(`${name} ${half} ${n}`, { price: '200' })))
   }
   const results = await outcomes([amend('107'), amend('100'), fill('107'), fill('108')])
   assert.deepEqual(results.slice(2), ['partially_filled', 'orders.fill_price'])
