@@ -1,4 +1,4 @@
-/** A command that waits for a leader runs after its client has closed, but not after a cancellation or a reset. */
+/** A command that waits for a leader runs after its client has closed or was reset, but not after a cancellation. */
 
 import assert from 'node:assert/strict'
 import { connect } from 'node:net'
@@ -72,19 +72,16 @@ for (const [name, path, json] of [
   ['a batch', '/v1/orders/batch', { commands: [last] }],
   ['an atomic batch', '/v1/orders/batch', { commands: [last], atomic: true }],
 ] as const) {
-  for (const way of ['close', 'reset']) {
-    test(`${name} over HTTP ${way === 'close' ? 'runs' : 'does not run'} after a ${way}`, async (t) => {
-      const { http, router, isWritten } = await start(t)
-      const body = JSON.stringify(json)
-      const socket = connect(http.port, '127.0.0.1').on('error', () => {})
-      socket.write(`POST ${path} HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-length: ${body.length}\r\n\r\n${body}`)
-      await until(() => router.down.size > 0)
-      if (way === 'close') socket.destroy()
-      else socket.resetAndDestroy()
-      await until(() => http.api.connections === 0)
-      assert.equal(await isWritten(), way === 'close')
-    })
-  }
+  test(`${name} over HTTP runs after a reset`, async (t) => {
+    const { http, router, isWritten } = await start(t)
+    const body = JSON.stringify(json)
+    const socket = connect(http.port, '127.0.0.1').on('error', () => {})
+    socket.write(`POST ${path} HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-length: ${body.length}\r\n\r\n${body}`)
+    await until(() => router.down.size > 0)
+    socket.resetAndDestroy()
+    await until(() => http.api.connections === 0)
+    assert.equal(await isWritten(), true)
+  })
 }
 
 const placeFor = (orders: Orders, job: Job, id: string) => withJob(job, (one) => orders.place(one), placement(id))

@@ -10,7 +10,7 @@ export class Job {
   progressMs = 0
   /** It waits for its start or for a snapshot. Other work would wait for the same, so it is not stuck. */
   isPaused = false
-  /** Its caller has gone. It waits in no line, and does not start after a wait. */
+  /** Its caller has cancelled it. It waits in no line, and does not start after a wait. */
   isAbandoned = false
   /** It has waited where later work can overtake it, as for a leader. */
   hasWaited = false

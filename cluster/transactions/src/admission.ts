@@ -6,7 +6,7 @@
  * 1. The transactions with a place have at most `runningPartsMax` parts, apart from the one that started last.
  * 2. Unless it is stuck, a transaction keeps its place until its decision has been applied, so decided ones go before new ones.
  * 3. A transaction that is withdrawn never leaves the line, and does not commit if a later write may have overtaken it. Any
- *    other runs to its end, because a program may send a write and exit at once.
+ *    other runs to its end, and so does one whose plan has `onWithdrawn`.
  */
 
 import type { Eventually } from '@orbitkv/base'
@@ -90,7 +90,7 @@ export class Admission {
   /** Runs a transaction once it has a place. Fails with `routing.overloaded` or `routing.not_leader` if it gets none. */
   async run<Result>(
     shard: Shard,
-    { parts, checks, timeoutMs = Number.POSITIVE_INFINITY, ticket }: Plan<unknown, unknown, unknown>,
+    { parts, checks, timeoutMs = Number.POSITIVE_INFINITY, ticket, onWithdrawn }: Plan<unknown, unknown, unknown>,
     run: (place: Place) => Promise<Result>,
   ): Promise<Result> {
     const place = new Place(shard)
@@ -101,9 +101,10 @@ export class Admission {
         job: place,
         weight: Math.max(parts.size + (checks?.size ?? 0), partsMin),
         timeoutMs: () => timeoutMs,
-        onClose: (end) => (place.onWithdrawn = end),
+        onClose: (end) => (place.onWithdrawn = onWithdrawn ?? end),
       })
       if (entry instanceof Promise) entry = await entry
+      place.onWithdrawn = undefined
       shard.signal.throwIfAborted()
       return await run(place)
     } finally {

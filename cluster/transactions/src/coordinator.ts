@@ -77,7 +77,8 @@ export class Coordinator {
     try {
       const votes = (await transaction.collectVotes()) as Vote<VoteValue>[]
       // Its caller has gone, and may have written its keys again while it waited.
-      if (place.isWithdrawn && place.hasWaited) throw routingErrors.unavailable({ shard: this.#shard.id })
+      if (place.isWithdrawn && place.hasWaited && plan.onWithdrawn === undefined)
+        throw routingErrors.unavailable({ shard: this.#shard.id })
       const { prepared, checked } = transaction
       const participants = [...prepared.keys()]
       const decide = (): 'paused' | undefined => {

@@ -71,6 +71,8 @@ export interface Plan<Work, VoteValue, Value> {
   readonly timeoutMs?: number | undefined
   /** From `ticketFor`, on the worker where the request has arrived. */
   readonly ticket?: string | undefined
+  /** With this, a withdrawal does not end the transaction. It is called if the transaction still waits for a place. */
+  readonly onWithdrawn?: () => void
   /**
    * For work that depends on what other shards hold; cluster version 5. It runs once the slots of `parts` are locked, and
    * returns the work to prepare instead, by shard. A shard that it leaves out was only read, and logs nothing.

@@ -30,7 +30,8 @@ for (const http2 of ['native', 'node'] as const) {
   const options = { skip: http2 === 'native' && noNativeHttp2 }
 
   for (const way of ['close', 'reset', 'cancellation', 'deadline'] as const) {
-    test(`${http2}: a ${way} ${way === 'close' ? 'keeps' : 'abandons'} the job of a call`, options, async (t) => {
+    const keeps = way === 'close' || way === 'reset'
+    test(`${http2}: a ${way} ${keeps ? 'keeps' : 'abandons'} the job of a call`, options, async (t) => {
       const { open, clock, abandons } = await start(t, http2)
       const raw = await open()
       raw.send(request(1, method.path, field('grpc-timeout', '1S')), data(1, Buffer.alloc(5)))
@@ -41,7 +42,7 @@ for (const http2 of ['native', 'node'] as const) {
         cancellation: () => raw.socket.end(http2Frame(types.reset, 0, 1, word(http2Codes.cancel))),
         deadline: () => clock.advance(1000),
       }
-      assert.equal(await abandons(ways[way]), way !== 'close')
+      assert.equal(await abandons(ways[way]), !keeps)
     })
   }
 
@@ -54,10 +55,10 @@ for (const http2 of ['native', 'node'] as const) {
 }
 
 for (const way of ['end', 'resetAndDestroy'] as const) {
-  test(`${way} ${way === 'end' ? 'keeps' : 'abandons'} the job of a JSON call`, async (t) => {
+  test(`${way} keeps the job of a JSON call`, async (t) => {
     const { server, abandons } = await start(t, 'node')
     const socket = connect(server.port, '127.0.0.1').on('error', () => {})
     socket.resume().write('POST /wait HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-length: 2\r\n\r\n{}')
-    assert.equal(await abandons(() => socket[way]()), way !== 'end')
+    assert.equal(await abandons(() => socket[way]()), false)
   })
 }

@@ -35,8 +35,8 @@ export interface Call {
   /** Aborted when the call ends, for whatever reason. */
   readonly signal: AbortSignal
   /**
-   * For the writes of the call. It is abandoned once the call has failed, the client has cancelled it, or its connection is
-   * reset. An orderly close does not count, since a program may send a write and exit.
+   * For the writes of the call. It is abandoned once the call has failed, or the client has cancelled it. The end of the
+   * connection does not count, even by a reset, since a program may send a write and exit with unread replies.
    */
   readonly job?: Job
   /** Until the client's deadline, at which the call ends. Undefined if it set none. */

@@ -2,7 +2,6 @@
 
 import type { Socket } from 'node:net'
 import type { ClientEntry } from '@orbitkv/access'
-import { hasCode } from '@orbitkv/base'
 import { Job } from '@orbitkv/routing'
 import { type Clock, type Timer, TimeSlice } from '@orbitkv/runtime'
 import { type CallStream, http2Codes, type StreamListener } from './call-stream.ts'
@@ -153,15 +152,9 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
     this.#calls.delete(this.#slot)
     this.#isClosed = true
     this.#isAbandoned = this.phase !== 'ended'
-    if (this.#isAbandoned && this.#wasReset) this.job.abandon()
+    if (this.#isAbandoned && !this.#socket.destroyed && this.stream.resetCode) this.job.abandon()
     this.holdOutput()
     this.markEnded()
-  }
-
-  /** EPIPE is no reset: it means that the client had already closed the connection. */
-  get #wasReset(): boolean {
-    const { destroyed, errored } = this.#socket
-    return destroyed ? hasCode(errored, 'ECONNRESET') : Boolean(this.stream.resetCode)
   }
 
   /** The request's bytes. They stop early if the server ends the call. Throws if the client abandons it. */

@@ -115,15 +115,13 @@ export class HttpApi {
 
   async #respond(serving: Serving, { incoming, outgoing: response }: HttpBindings): Promise<Response> {
     const { method = '', url = '', headers } = incoming
-    const socket = incoming.socket as unknown as ConnectionSocket
-    const { client } = socket
+    const { client } = incoming.socket as unknown as ConnectionSocket
     const { origin = '' } = headers
     const cors = serving.rules.allowedOrigins.has(origin) ? corsHeaders(origin) : undefined
     if (cors !== undefined && method === 'OPTIONS') {
       return new Response(null, { status: 204, headers: { ...cors, ...preflightHeaders } })
     }
     const isUpgrade = headers.upgrade?.toLowerCase() === 'websocket' && pathOf(url) === socketPath
-    const onClose = (end: () => void): void => (response.destroyed ? end() : void response.once('close', end))
     const outgoing = isUpgrade
       ? await this.#upgrade(serving, incoming)
       : await serving.dispatcher.dispatch({
@@ -132,8 +130,7 @@ export class HttpApi {
           headers,
           login: this.#loginOf(serving.rules, incoming),
           readBody: () => readBody(incoming, client, this.#limits.bodyBytesMax),
-          onClose,
-          onAbandon: (end) => onClose(() => socket.wasReset && end()),
+          onClose: (end) => (response.destroyed ? end() : void response.once('close', end)),
         })
     if (outgoing === undefined) return RESPONSE_ALREADY_SENT
     if (client.isRefused) outgoing.headers.connection = 'close'

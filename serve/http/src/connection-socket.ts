@@ -3,7 +3,7 @@
 import { Duplex } from 'node:stream'
 import type { ClientEntry } from '@orbitkv/access'
 import { KiB } from '@orbitkv/base'
-import { type Connection, isReset } from '@orbitkv/runtime'
+import type { Connection } from '@orbitkv/runtime'
 
 type Done = (error?: Error | null) => void
 
@@ -16,7 +16,6 @@ let scratch: Buffer | undefined
 export class ConnectionSocket extends Duplex {
   readonly remoteAddress: string
   readonly client: ClientEntry
-  wasReset = false
   readonly #connection: Connection
   #heldBytes = 0
   #onDrain: Done | undefined
@@ -41,10 +40,7 @@ export class ConnectionSocket extends Duplex {
       this.#account()
     }
     connection.onEnd = () => this.push(null)
-    connection.onClose = (error) => {
-      this.wasReset = isReset(error)
-      this.destroy()
-    }
+    connection.onClose = () => this.destroy()
   }
 
   /** Bytes that the peer has not taken yet. */

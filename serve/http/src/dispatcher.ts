@@ -34,8 +34,8 @@ export interface Incoming {
   /** For a stream, or a request that waits: registers what to call once the client is gone. */
   onClose(end: () => void): void
   /**
-   * Registers what to call once the client has cancelled the request, or its connection is reset. An orderly close does not
-   * count, since a program may send a write and exit. A handler that calls no shard leaves this out.
+   * Registers what to call once the client has cancelled the request, which only a WebSocket can. The end of the connection
+   * does not count, even by a reset, since a program may send a write and exit with unread replies.
    */
   onAbandon?(end: () => void): void
 }

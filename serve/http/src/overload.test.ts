@@ -1,4 +1,4 @@
-/** Requests for a shard that is down keep nothing from the others, and do not run once their client has withdrawn them. */
+/** Requests for a shard that is down keep nothing from the others, and do not run once their client has cancelled them. */
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
@@ -75,8 +75,8 @@ for (const [protocol, way] of [
   ['a WebSocket', 'reset'],
   ['a WebSocket', 'cancel'],
 ] as const) {
-  const outcome = `${way === 'close' ? 'runs' : 'does not run'} after a ${way}`
-  const status = way === 'close' ? 200 : 404
+  const outcome = `${way === 'cancel' ? 'does not run' : 'runs'} after a ${way}`
+  const status = way === 'cancel' ? 404 : 200
 
   test(`a put over ${protocol} that waits for a leader ${outcome}`, async (t) => {
     const { send, port, api, router, down, tags, replies } = await start(t)

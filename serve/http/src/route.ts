@@ -24,7 +24,7 @@ export interface ApiRequest<Query = unknown, Body = unknown> {
   readonly replyHeaders: Record<string, string>
   /** The connection's share of the time for long work. */
   readonly slice: TimeSlice
-  /** For the calls to shards. It is abandoned once the client has cancelled the request, or its connection is reset. */
+  /** For the calls to shards. It is abandoned once the client has cancelled the request. */
   readonly job?: Job | undefined
   /** The percent-decoded bytes of a path parameter. */
   param(name: string): Buffer

@@ -79,7 +79,7 @@ interface Exchange {
   readonly resumesLate: boolean
   /** Releases the source of its stream. */
   end?: () => void
-  /** Whether a `cancel` frame or a reset has ended it, and not an orderly close. */
+  /** Whether a `cancel` frame has ended it, and not the end of the connection. */
   isAbandoned?: boolean
   onAbandon?: () => void
   onCredit?: () => void
@@ -110,7 +110,7 @@ export class SocketSession {
 
   constructor(
     socket: WebSocket,
-    stream: Writable & { readonly client: ClientEntry; readonly wasReset?: boolean },
+    stream: Writable & { readonly client: ClientEntry },
     login: Pick<Login, 'caller'>,
     options: SessionOptions,
   ) {
@@ -133,7 +133,7 @@ export class SocketSession {
     // `ws` has already closed the connection with the right code.
     socket.on('error', () => {})
     socket.on('close', () => {
-      for (const exchange of this.#exchanges.values()) this.#cancel(exchange, stream.wasReset === true)
+      for (const exchange of this.#exchanges.values()) this.#cancel(exchange, false)
       this.#wake()
     })
   }

@@ -21,14 +21,13 @@ async function start(t: TestContext) {
   shards.host.register(actorService({ registry }))
   const gateway = new ActorGateway(shards.router, registry)
   const server = await serve(t, shards, { routes: actorRoutes(gateway, { reload: assert.fail }) })
-  /** Sends a request, and leaves once it `waits`. */
-  async function sendAndLeave(path: string, way: string, waits: () => boolean): Promise<void> {
+  /** Sends a request, and resets the connection once it `waits`. */
+  async function sendAndLeave(path: string, waits: () => boolean): Promise<void> {
     const body = '{"args":["last"]}'
     const socket = connect(server.port, '127.0.0.1').on('error', () => {})
     socket.write(`POST ${path} HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-length: ${body.length}\r\n\r\n${body}`)
     await until(waits)
-    if (way === 'close') socket.resume().end()
-    else socket.resetAndDestroy()
+    socket.resetAndDestroy()
     await until(() => server.api.connections === 0)
   }
   return { ...shards, gateway, ran, gate, sendAndLeave }
@@ -39,25 +38,23 @@ for (const [name, path] of [
   ['streamed call', '/v1/actors/log/a/note/stream'],
   ['webhook', '/v1/webhooks/log/a'],
 ]) {
-  for (const way of ['close', 'reset']) {
-    test(`a ${name} that waits for a leader ${way === 'close' ? 'runs' : 'does not run'} after a ${way}`, async (t) => {
-      const { router, ran, sendAndLeave } = await start(t)
-      const { locator } = router
-      const calls = t.mock.method(router, 'call').mock
-      router.locator = { slots: router.slots, locate: () => undefined }
-      await sendAndLeave(path, way, () => router.down.size > 0)
-      router.locator = locator
-      await Promise.allSettled([calls.calls[0].result])
-      assert.deepEqual(ran, way === 'close' ? ['last'] : [])
-    })
-  }
+  test(`a ${name} that waits for a leader runs after a reset`, async (t) => {
+    const { router, ran, sendAndLeave } = await start(t)
+    const { locator } = router
+    const calls = t.mock.method(router, 'call').mock
+    router.locator = { slots: router.slots, locate: () => undefined }
+    await sendAndLeave(path, () => router.down.size > 0)
+    router.locator = locator
+    await Promise.allSettled([calls.calls[0].result])
+    assert.deepEqual(ran, ['last'])
+  })
 }
 
 test('a call in a mailbox runs after a reset, ahead of a newer call', async (t) => {
   const { host, gateway, ran, gate, sendAndLeave } = await start(t)
   const held = gateway.call('log', 'a', 'hold')
   const calls = t.mock.method(host, 'call').mock
-  await sendAndLeave('/v1/actors/log/a/note', 'reset', () => calls.callCount() > 0)
+  await sendAndLeave('/v1/actors/log/a/note', () => calls.callCount() > 0)
   const newer = gateway.call('log', 'a', 'note', ['newer'])
   gate.resolve()
   await Promise.all([held, newer])

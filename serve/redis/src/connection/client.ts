@@ -98,9 +98,6 @@ export class Client implements Session, GateClient, ReplySlotClient {
   deferred: Arguments | undefined
   retry: Session['retry']
   reportsLoads = false
-  /** On a lane: how many commands have begun, and the numbers of those that must not write (workers/withdrawals.ts). */
-  commandCount = 0
-  withdrawn: Set<number> | undefined
   /** The unfinished rounds of server/load-ahead.ts. */
   loadRounds = 0
   lockWait: LockWait | undefined
@@ -207,11 +204,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
     return this.#phase === 'closed'
   }
 
-  get wasReset(): boolean {
-    return this.#wasReset
-  }
-
-  /** Registers what to call if the connection is reset. After an orderly close, its commands still have to run. */
+  /** Registers what to call if the connection is reset. */
   onReset(end: () => void): void {
     if (this.#wasReset) end()
     else this.#onReset = end

@@ -71,9 +71,10 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
 
   call(request: RedisRequest, { acknowledgement }: Call): Promise<ExecResult | KeyState | undefined> {
     if (request.kind === 'await') return this.#await(request)
-    const { work, timeoutMs, ticket } = request
+    const { work, timeoutMs, ticket, arrivedMs } = request
     const terms = { acknowledgement, timeoutMs, ticket }
-    return request.kind === 'exec' ? this.#exec(work, terms) : this.#rehearse(work, terms)
+    if (request.kind === 'exec') return this.#exec(work, terms, arrivedMs)
+    return this.#rehearse(work, { ...terms, onWithdrawn: () => (work.yieldsAfterMs = arrivedMs) })
   }
 
   vote(work: Work | PieceWork): Vote<Refusal | Trial> {
@@ -82,13 +83,15 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
     return vote.canCommit ? { ...vote, work: this.#trials.withWatchedKeys(work) } : vote
   }
 
-  #check({ watched, commands }: Work): Vote<Refusal> {
+  #check({ database, watched, commands, yieldsAfterMs }: Work): Vote<Refusal> {
     let partBytes = 0
     for (const words of commands) {
       const args = argumentsOf(words)
       const command = this.#runner.find(args)
       const problem = this.#shard.conditions.isOn ? this.#shard.conditions.refusal(command) : undefined
       if (problem !== undefined) return { canCommit: false, value: problem }
+      if (this.#trials.overtaking.overwrites({ database, words }, yieldsAfterMs))
+        return { canCommit: false, value: undefined }
       for (const index of indexesOfKeys(command, args)) {
         this.#hosted.load.noteKey(args.bytes, args.start(index), args.end(index))
         if (command.isWrite) checkSize(this.#hosted, { keyBytes: args.length(index) })
@@ -102,9 +105,13 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
   }
 
   apply(work: Work | PieceWork, records: readonly Change[]): Uint8Array[] {
-    if (!('pieces' in work)) return this.#runner.run(this.#shard, this.#hosted, work, records)
-    this.#trials.apply(work, records)
-    return []
+    if ('pieces' in work) {
+      this.#trials.apply(work, records)
+      return []
+    }
+    const replies = this.#runner.run(this.#shard, this.#hosted, work, records)
+    this.#trials.overtaking.noteTransaction()
+    return replies
   }
 
   /**
@@ -146,7 +153,7 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
     })
   }
 
-  async #exec(whole: Work, terms: Terms): Promise<ExecResult> {
+  async #exec(whole: Work, terms: Terms, arrivedMs: number | undefined): Promise<ExecResult> {
     const hosted = this.#hosted
     const { id } = hosted
     const division = new Division(whole, hosted.router.slots, id, this.#runner.find)
@@ -162,6 +169,9 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
       service: serviceName,
       parts,
       ...terms,
+      onWithdrawn() {
+        for (const { work } of parts.values()) work.yieldsAfterMs = arrivedMs
+      },
       decide: (votes, records, work) => {
         if (records !== undefined) own = this.apply(work, records)
         return { isCommitted: records !== undefined, value: votes.at(-1)?.value }

@@ -27,7 +27,7 @@ const futileRoundsMax = 128
 const startsMax = 8
 
 /** What the sender of a transaction has asked for. */
-export type Terms = Pick<Plan<unknown, unknown, unknown>, 'acknowledgement' | 'timeoutMs' | 'ticket'>
+export type Terms = Pick<Plan<unknown, unknown, unknown>, 'acknowledgement' | 'timeoutMs' | 'ticket' | 'onWithdrawn'>
 
 export class Rehearsal {
   /** Set once the transaction is decided. */
@@ -153,7 +153,7 @@ export class Rehearsal {
 
   #trialOf(shard: number, pieces: PieceWork['pieces']): PieceWork {
     const watched = this.#work.watched.filter(([name]) => this.#shardOf(name) === shard)
-    return { nowMs: this.#nowMs, pieces, trial: { seed: this.#seed, watched } }
+    return { nowMs: this.#nowMs, pieces, trial: { seed: this.#seed, watched, yieldsAfterMs: this.#work.yieldsAfterMs } }
   }
 
   #shardOf(name: string): number {

@@ -21,6 +21,7 @@ import { storeErrorText } from '../protocol/store-errors.ts'
 import { latin1 } from '../protocol/text.ts'
 import { indexesOfKeys } from '../workers/routed-keys.ts'
 import { argumentsOf, type Piece, type PieceWork, type Work } from '../workers/shard-messages.ts'
+import { Overtaking } from './overtaking.ts'
 import { LimitedChanges, type PartRunner } from './part-runner.ts'
 import type { RedisShard } from './redis-shard.ts'
 
@@ -51,6 +52,7 @@ export class Trials {
   readonly runner: PartRunner
   readonly hosted: Shard
   readonly shard: RedisShard
+  readonly overtaking: Overtaking
   /** Empty between pieces. A buffer for each would cost more than most commands. */
   readonly #pieceChanges: WrittenKeys
 
@@ -58,6 +60,7 @@ export class Trials {
     this.hosted = hosted
     this.shard = shard
     this.runner = runner
+    this.overtaking = new Overtaking(hosted, shard)
     this.#pieceChanges = new WrittenKeys(shard.owner)
   }
 
@@ -71,7 +74,9 @@ export class Trials {
 
   try({ nowMs, pieces, trial }: PieceWork): Trial {
     return this.within(nowMs, trial!.seed, (call) => {
-      const isWatchBroken = hasChanged(call.databases, trial!.watched)
+      const isWatchBroken =
+        hasChanged(call.databases, trial!.watched) ||
+        pieces.some((piece) => this.overtaking.overwrites(piece, trial!.yieldsAfterMs))
       const expiring = this.#copyExpiring(call, pieces)
       let partBytes = expiring.reduce((sum, { words }) => sum + words[3].length, 0)
       const tried = pieces.map((piece) => {
@@ -141,6 +146,7 @@ export class Trials {
       shard.notifications.take()
       announce?.(call)
     })
+    this.overtaking.noteTransaction()
   }
 
   #copyExpiring(call: Call, pieces: readonly Piece[]): Piece[] {

@@ -349,7 +349,6 @@ export class Turns implements ClientHost, ExchangeHost {
       }
       const processedAlone = stats.commandsProcessed + (client.deferred === undefined ? 1 : 0)
       const { refusals } = this.executor
-      if (client.isLane && client.deferred === undefined) client.commandCount++
       if (client.isLane) this.#runForwarded(call)
       else if (client.deferred === undefined) this.executor.run(call)
       else this.executor.resume(call)

@@ -173,7 +173,6 @@ export class ClusterPlacement implements Placement {
       const node = this.#serverOf(target)
       if (node !== undefined) await this.#dial(pending, node, Math.max(target, wholeServer), lastSlot)
       if (pending.isPending) await this.#clock.sleep(retryMs)
-      if (pending.isPending) pending.onRetry()
     }
   }
 

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { Random } from '@orbitkv/base'
 import { Router } from '@orbitkv/routing'
-import { type Connection, networkErrors } from '@orbitkv/runtime'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { TestClient } from '../server/server-suite.ts'
 import { startTestWorkers, type TestWorkersOptions } from './workers-suite.ts'
@@ -185,36 +184,42 @@ for (const durability of ['always', 'none'] as const) {
 }
 
 // The crowd's transactions have three places each in the admission, which the intake fills before it holds any back.
-for (const [crowdSize, line] of [
-  [342, 'the admission'],
-  [700, 'the intake'],
+for (const [crowdSize, line, compatible] of [
+  [342, 'the admission', false],
+  [342, 'the admission with compatible = true', true],
+  [700, 'the intake', false],
 ] as const) {
-  test(`an MSET that waits in ${line} runs after a close of its connection, but not after a reset`, async (context) => {
-    const { workers, keys, client } = await start(context)
+  test(`a write that waits in ${line} runs after a reset, unless it would replace a newer value`, async (context) => {
+    const { workers, keys, client } = await start(context, { limits: { compatible } })
     const { network, listeningServers, pass } = workers
     const connect = async (host: string) =>
       new TestClient(await network.host(host).connect(listeningServers[0].address), pass)
-    const connecting = Promise.all(['reset', 'closed', 'exited', ...Array(crowdSize).fill('crowd')].map(connect))
-    await pass(100)
-    const [reset, closed, exited, ...crowd] = await connecting
     const pairOf = (name: string): string[] => [workers.keyOf(0, name), workers.keyOf(1, name)]
+    const setBoth = (name: string): string => `MSET ${pairOf(name).join(' old ')} old\r\n`
+    const [counter, own] = pairOf('counted')
+    const writes = {
+      exited: setBoth('exited'),
+      contended: `MSET ${keys[0]} 2 ${keys[1]} 2 ${pairOf('contended')[0]} old\r\n`,
+      counted: `MULTI\r\nINCR ${counter}\r\nSET ${own} old\r\nEXEC\r\n`,
+      overtaken: setBoth('overtaken'),
+    }
+    const connecting = Promise.all([...Object.keys(writes), ...Array(crowdSize).fill('crowd')].map(connect))
+    await client.call('MSET', pairOf('exited')[0], 'earlier')
+    await pass(100)
+    const leaving = await connecting
+    const crowd = leaving.splice(Object.keys(writes).length)
     const release = workers.stores[1].owner.holdLaterReplies!()!
     for (const one of crowd) one.send(`MSET ${keys[0]} 1 ${keys[1]} 1\r\n`)
     await pass(30)
-    for (const [name, one] of Object.entries({ reset, closed, exited }))
-      one.send(`MSET ${pairOf(name).join(' old ')} old\r\n`)
+    for (const [i, text] of Object.values(writes).entries()) leaving[i].send(text)
     await pass(30)
-    network.cut('reset')
-    closed.connection.end()
-    // Over TCP, a second reply to a program that has exited ends the connection with this error.
-    const served: Connection = Object(exited.connection).peer
-    const { onClose, remote } = served
-    served.onClose = () => onClose(networkErrors.failed({ ...remote, reason: 'EPIPE' }))
-    served.destroy()
+    for (const host of Object.keys(writes)) network.cut(host)
     await pass(30)
+    assert.equal(await client.say(`SET ${pairOf('overtaken')[0]} new\r\nINCR ${counter}\r\n`, 30), '+OK\r\n:1\r\n')
     release()
     await pass(10_000)
-    assert.equal(flat(await client.call('MGET', ...pairOf('reset'), ...pairOf('closed'))), '*4 $-1 $-1 old old')
-    assert.equal(flat(await client.call('MGET', ...pairOf('exited'))), '*2 old old')
+    const stored = await client.call('MGET', ...pairOf('exited'), pairOf('contended')[0], counter, own)
+    assert.equal(flat(stored), '*5 old old old 2 old')
+    assert.equal(flat(await client.call('MGET', ...pairOf('overtaken'))), '*2 new $-1')
   })
 }

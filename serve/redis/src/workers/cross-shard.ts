@@ -39,6 +39,20 @@ const firstReportMs = 10
 const reportEveryMs = 500
 const notRunCodes = ['routing.unavailable', 'routing.overloaded', 'routing.no_such_service']
 
+/** A reset abandons it, but does not stop it, since a program may send a write and exit. See server/overtaking.ts. */
+class WriteJob extends Job {
+  readonly arrivedMs: number
+
+  constructor(arrivedMs: number) {
+    super()
+    this.arrivedMs = arrivedMs
+  }
+
+  override get mayStart(): boolean {
+    return true
+  }
+}
+
 export class CrossShardRequests {
   readonly #options: CrossShardOptions
   readonly #intake: Intake
@@ -165,15 +179,15 @@ export class CrossShardRequests {
 
   /** A transaction that has waited for its turn still gets its whole time, so that its outcome is not left uncertain. */
   async #exec(client: Sender, slot: number, work: Work): Promise<ExecResult> {
-    const { placement, limits } = this.#options
+    const { placement, limits, clock } = this.#options
     // The caller must outwait a rehearsal, and its last round and commit, or it would deny a write that follows.
     const mayRunLong = !placement.isCluster || work.commands.some(([name]) => /^eval/i.test(name))
     const runMs = this.spansShards && mayRunLong ? 2 * rehearsalMsMax(limits) : 0
-    const job = new Job()
+    const job = new WriteJob(clock.now())
     client.onReset?.(() => job.abandon())
-    const timeoutMs = (): number => limits.clusterTimeoutMs + runMs
-    const entered = this.#intake.enter({ job, timeoutMs, onClose: (end) => job.onAbandon(end) })
+    const entered = this.#intake.enter({ job, timeoutMs: () => limits.clusterTimeoutMs + runMs })
     const { leave } = entered instanceof Promise ? await entered : entered
+    if (entered instanceof Promise && job.isAbandoned) work.yieldsAfterMs = job.arrivedMs
     try {
       return await this.#send(client, slot, work, runMs, job)
     } finally {
@@ -182,17 +196,18 @@ export class CrossShardRequests {
   }
 
   /** A transaction that was aborted because a shard lost its leader is sent again, until the cluster timeout. */
-  async #send(client: Sender, slot: number, work: Work, runMs: number, job: Job): Promise<ExecResult> {
+  async #send(client: Sender, slot: number, work: Work, runMs: number, job: WriteJob): Promise<ExecResult> {
     const { placement, limits, clock } = this.#options
     const router = placement.router!
     const options = { acknowledgement: client.acknowledgement, timeoutMs: limits.clusterTimeoutMs, runMs, job }
     const timeoutMs = options.timeoutMs + runMs
-    const request = { kind: this.spansShards ? 'rehearse' : 'exec', work, ticket: ticketFor(router, job) } as const
+    const kind = this.spansShards ? 'rehearse' : 'exec'
+    const request = { kind, work, ticket: ticketFor(router, job), arrivedMs: job.arrivedMs } as const
     for (const deadlineMs = clock.monotonic() + limits.clusterTimeoutMs; ; await clock.sleep(retryMs)) {
       try {
         const { value, revision } = await (client.shard === undefined
           ? router.callSlot<ExecResult>(slot, serviceName, { ...request, timeoutMs }, options)
-          : this.#callLaneShard(client.shard, request, client, job))
+          : this.#callLaneShard(client.shard, request, client))
         client.revisions?.set(router.slots.shardOfSlot(slot), revision)
         for (const [shard, its] of value.revisions ?? []) client.revisions?.set(shard, its)
         return value
@@ -208,12 +223,9 @@ export class CrossShardRequests {
     { id: shard, isStopped }: LocalShard,
     request: RedisRequest,
     { acknowledgement }: Sender,
-    job: Job,
   ): Promise<Reply<ExecResult>> {
     if (isStopped) throw new NotRun()
-    const { placement, clock } = this.#options
-    const host = placement.router!.locator.locate(shard, 'leader')!
-    job.noteCall(shard, clock.monotonic())
+    const host = this.#options.placement.router!.locator.locate(shard, 'leader')!
     try {
       return (await host.call({
         shard,
@@ -226,8 +238,6 @@ export class CrossShardRequests {
     } catch (error) {
       const hasMoved = hasCode(error, 'routing.not_leader') || hasCode(error, 'routing.wrong_shard')
       throw hasMoved ? routingErrors.unavailable({ shard }) : error
-    } finally {
-      job.noteReply(shard, clock.monotonic())
     }
   }
 

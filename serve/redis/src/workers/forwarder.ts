@@ -19,7 +19,7 @@ import type { Arguments } from '../protocol/arguments.ts'
 import { unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
 import { integerOf, isError } from '../protocol/reply-reader.ts'
 import { Gather } from './gather.ts'
-import { Displaced, discardReply, type Lane, NotRun } from './lane.ts'
+import { discardReply, type Lane, NotRun } from './lane.ts'
 import { laneCommand } from './lane-command.ts'
 import type { Lanes } from './lanes.ts'
 import type { Placement } from './placement.ts'
@@ -145,8 +145,7 @@ export class Forwarder {
         const isCutOff = placement.isCutOff()
         const mayRetry = isRepeatable && !isCutOff && clock.monotonic() < deadlineMs
         const shard = shardAfterSplits(request, map, placement.slots)
-        const hasLeft = error instanceof Displaced ? client.wasReset : client.isClosed
-        if (hasReplyBegun || hasLeft || this.#lanes.isClosed) sink.fail(error)
+        if (hasReplyBegun || client.isClosed || this.#lanes.isClosed) sink.fail(error)
         else if (mayRetry && shard !== undefined) attempt(retrying, shard)
         else if (mayRetry && request.divide !== undefined)
           request.divide(sink, { ...mode, user, revisions, isClosed: false, shard: undefined })

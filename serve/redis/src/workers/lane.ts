@@ -7,7 +7,7 @@
  */
 
 import { assert } from '@orbitkv/base'
-import { type Connection, realRandomUint32 } from '@orbitkv/runtime'
+import type { Connection } from '@orbitkv/runtime'
 import type { Sink } from '../connection/reply-slot.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { Copier } from '../protocol/copier.ts'
@@ -20,17 +20,12 @@ export const discardReply: Sink = { feed: () => {}, fail: () => {} }
 export interface LaneConnection extends Pick<Connection, 'onData' | 'onDrain' | 'onClose' | 'send' | 'destroy'> {
   /** Whether it connects to another node. */
   readonly isRemote?: boolean
-  /** Called before each further attempt to open it. The lane may then close. */
-  onRetry?: () => void
 }
 
 /** A lane failed, and none of its unanswered commands has run. */
 export class NotRun extends Error {
   override readonly message = 'the shard has no reachable leader'
 }
-
-/** A lane was closed to drop the commands of a client that was reset. Those of all others are sent again. */
-export class Displaced extends NotRun {}
 
 /** A leader that has stepped down sends this byte instead of a reply. It runs no further commands from the lane. */
 export const steppedDownByte = 0
@@ -57,8 +52,6 @@ export const laneBytesMax = 4 * 1024 * 1024
 const headerBytes = 16
 
 export class Lane {
-  /** It is only compared, so its randomness changes no simulation. */
-  readonly name: string = `${realRandomUint32()}-${realRandomUint32()}`
   readonly #connection: LaneConnection
   readonly #host: LaneHost
   readonly #scanner = new ReplyScanner()
@@ -68,7 +61,6 @@ export class Lane {
   #senders: unknown[] = []
   /** The index of the oldest waiting sink. */
   #first = 0
-  #answeredCount = 0
   #buffer = new Uint8Array(initialBufferBytes)
   #used = 0
   #isSending = false
@@ -100,19 +92,6 @@ export class Lane {
 
   hasCommandOf(sender: unknown): boolean {
     return this.#senders.includes(sender, this.#first)
-  }
-
-  /** The numbers of the sender's unanswered commands. The lane's first command has number 1. */
-  numbersOf(sender: unknown): number[] {
-    const numbers: number[] = []
-    for (let at = this.#first; at < this.#senders.length; at++)
-      if (this.#senders[at] === sender) numbers.push(this.#answeredCount + at - this.#first + 1)
-    return numbers
-  }
-
-  /** Whether it has an unanswered command of a client whose connection was reset. */
-  get hasAbandonedCommand(): boolean {
-    return this.#senders.slice(this.#first).some((sender) => Object(sender).wasReset)
   }
 
   /**
@@ -241,7 +220,6 @@ export class Lane {
 
   #next(): void {
     this.#first++
-    this.#answeredCount++
     // Compact only once half of the array is consumed, which keeps the amortized cost constant.
     if (this.#first < 1024 && this.#first < this.#sinks.length) return
     if (this.#first * 2 < this.#sinks.length) return

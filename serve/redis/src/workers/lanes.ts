@@ -16,7 +16,7 @@ import type { Client } from '../connection/client.ts'
 import { type LaneMode, laneModeCount, laneModeOf } from '../connection/reply-slot.ts'
 import { integerOf } from '../protocol/reply-reader.ts'
 import { Gather } from './gather.ts'
-import { Displaced, discardReply, Lane, type LaneHost } from './lane.ts'
+import { discardReply, Lane, type LaneHost } from './lane.ts'
 import { laneCommand } from './lane-command.ts'
 import { MessageBacklog } from './message-backlog.ts'
 import type { Placement } from './placement.ts'
@@ -64,8 +64,6 @@ export class Lanes implements LaneHost {
   readonly #pools = new WeakMap<Lane, Pool>()
   readonly #private = new Map<Client, Map<number, PrivateLane>>()
   #dedicated: Lane[] = []
-  /** By target. */
-  readonly #forWithdrawals = new Map<number, Lane>()
   readonly #withCommands = new Set<Lane>()
   /** The lanes that have yet to ask for reports of waits, which needs cluster version 3. */
   readonly #unreported = new WeakSet<Lane>()
@@ -89,10 +87,6 @@ export class Lanes implements LaneHost {
 
   get hasFifthVersion(): boolean {
     return (this.#options.placement.router?.clusterVersion ?? 0) >= clusterVersions.fifth
-  }
-
-  get #hasEighthVersion(): boolean {
-    return (this.#options.placement.router?.clusterVersion ?? clusterVersions.eighth) >= clusterVersions.eighth
   }
 
   /** Whether a command run directly on the shard could overtake one that the client has forwarded to it. */
@@ -134,9 +128,7 @@ export class Lanes implements LaneHost {
     const { placement, limits } = this.#options
     // Commands for all workers of this node are not retried, and their failure closes the client's connection.
     const waitMs = placement.workers.includes(target) ? limits.clusterTimeoutMs : openMsMax
-    const connection = placement.connect(target, waitMs)
-    const lane = new Lane(connection, this)
-    if (target >= 0) connection.onRetry = () => lane.hasAbandonedCommand && lane.close(new Displaced())
+    const lane = new Lane(placement.connect(target, waitMs), this)
     switchMode(lane, defaultMode, mode)
     if (target >= 0) this.#unreported.add(lane)
     this.#askForLoads(lane)
@@ -146,8 +138,7 @@ export class Lanes implements LaneHost {
   }
 
   #askForLoads(lane: Lane): void {
-    if (!this.hasThirdVersion || !this.#unreported.delete(lane)) return
-    lane.sendWords([laneCommand, 'LOADS', ...(this.#hasEighthVersion ? [lane.name] : [])], discardReply)
+    if (this.hasThirdVersion && this.#unreported.delete(lane)) lane.sendWords([laneCommand, 'LOADS'], discardReply)
   }
 
   /**
@@ -222,23 +213,6 @@ export class Lanes implements LaneHost {
   forget(client: Client): void {
     for (const { lane } of this.#private.get(client)?.values() ?? []) lane.close()
     this.#private.delete(client)
-    if (client.wasReset && client.writesSent > 0 && this.#hasEighthVersion && !this.#isClosed) this.#withdraw(client)
-  }
-
-  /** The message needs a lane of its own, since the client's may be held up. See withdrawals.ts. */
-  #withdraw(client: Client): void {
-    for (const [key, { lanes }] of this.#shared) {
-      for (const lane of key >= 0 ? lanes : []) {
-        const numbers = lane.numbersOf(client)
-        if (numbers.length === 0) continue
-        const target = Math.floor(key / laneModeCount)
-        if (this.#forWithdrawals.get(target)?.isClosed !== false)
-          this.#forWithdrawals.set(target, this.dedicated(target))
-        this.#forWithdrawals
-          .get(target)!
-          .sendWords([laneCommand, 'WITHDRAW', lane.name, ...numbers.map(String)], discardReply)
-      }
-    }
   }
 
   close(): void {

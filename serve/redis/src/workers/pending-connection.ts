@@ -10,7 +10,6 @@ export class PendingConnection implements LaneConnection {
   onData: Connection['onData'] = () => {}
   onClose: Connection['onClose'] = () => {}
   onDrain: Connection['onDrain'] = () => {}
-  onRetry: () => void = () => {}
   isRemote = false
   readonly #clock: Clock
   #stream: Connection | undefined

@@ -48,7 +48,6 @@ import {
 } from './spread.ts'
 import { SubscriberCounts } from './subscriber-counts.ts'
 import { RoutedTransactions } from './transactions.ts'
-import { refuseWithdrawn, Withdrawals } from './withdrawals.ts'
 
 export interface RouterOptions extends ForwarderOptions, LanesOptions {
   readonly commands: Iterable<Command>
@@ -80,7 +79,6 @@ export class Router implements CommandRouter {
   readonly #blocked: BlockedCommands
   readonly #scripts: SharedScripts
   readonly #transactions: RoutedTransactions
-  readonly #withdrawals = new Withdrawals()
   /** Clients that may have a read in flight to a replica in another worker. */
   readonly #readingNearby = new WeakSet<Client>()
   /** The slots whose turn the running command has, although others may be queued for them. */
@@ -124,8 +122,6 @@ export class Router implements CommandRouter {
       client.lockWait = undefined
       lockWait.release()
     }
-    // A write that has waited only for its lock has kept its turn.
-    if (client.withdrawn !== undefined && lockWait?.state !== 'granted') refuseWithdrawn(command, client)
     if (client.leavesShard) return this.#leaveShard(command, call)
     if (lockWait === undefined && this.#waitsForBacklog(command, call)) return true
     if (client.isLane) this.#useShardOfLane(command, client)
@@ -251,7 +247,6 @@ export class Router implements CommandRouter {
   /** Releases the state of a closed connection. */
   forget(client: Client): void {
     this.lanes.forget(client)
-    if (client.isLane) this.#withdrawals.forget(client)
     this.messages.endTurn(client)
     this.subscribers.forget(client)
     this.#blocked.unblock(client, true)
@@ -314,13 +309,7 @@ export class Router implements CommandRouter {
   runRelayed({ arguments: args, reply, session: lane }: ClientCall): boolean {
     if (args.count === 2 && args.is(1, 'TURN')) this.#options.gate.holdUntil(lane, this.messages.grantTurn(lane))
     else if (args.count === 2 && args.is(1, 'DONE')) this.messages.endTurn(lane)
-    else if (args.count === 3 && args.is(1, 'LOADS')) {
-      lane.reportsLoads = true
-      this.#withdrawals.name(lane, args.text(2))
-    } else if (args.count >= 3 && args.is(1, 'WITHDRAW')) {
-      const [, , name, ...numbers] = wordsOf(args)
-      this.#withdrawals.withdraw(name, numbers.map(Number))
-    } else if (args.count === 6 && args.is(1, 'SUBSCRIBERS')) {
+    else if (args.count === 6 && args.is(1, 'SUBSCRIBERS')) {
       const [, , server, word, name, count] = wordsOf(args)
       const kind = subscriptionKinds.find((one) => one === word)
       if (kind === undefined) return false

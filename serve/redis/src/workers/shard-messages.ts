@@ -19,6 +19,8 @@ export interface Work {
   readonly commands: Words[]
   /** The watched keys and their revisions at WATCH time, as the entries of a `Watched` map. */
   readonly watched: [name: string, revision: number][]
+  /** It aborts if a write after this time has overtaken it. See server/overtaking.ts. */
+  yieldsAfterMs?: number | undefined
   /** A shard's vote sets these two if a watched key expires. See `PieceWork`. */
   readonly nowMs?: number
   readonly expiring?: readonly Piece[]
@@ -35,7 +37,7 @@ export interface PieceWork {
   readonly nowMs: number
   readonly pieces: readonly Piece[]
   /** Set while the pieces are only tried. */
-  readonly trial?: { readonly seed: number; readonly watched: Work['watched'] }
+  readonly trial?: { readonly seed: number } & Pick<Work, 'watched' | 'yieldsAfterMs'>
   /** RESTORE commands for keys that the trial saw. Each runs first if its key has expired since. */
   readonly expiring?: readonly Piece[]
 }
@@ -77,8 +79,10 @@ export type RedisRequest =
       readonly work: Work
       /** How long the sender waits. */
       readonly timeoutMs?: number
-      /** The name by which the sender can withdraw it. From cluster version 8. */
+      /** The name by which the sender reports a reset of its connection. From cluster version 8. */
       readonly ticket?: string | undefined
+      /** When it reached the sender, on the wall clock. */
+      readonly arrivedMs?: number
     }
   | Await
 

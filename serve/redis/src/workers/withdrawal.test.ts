@@ -32,23 +32,9 @@ async function start(t: TestContext, node: string) {
   return { cluster, leaving, onA, onB, leave, lock }
 }
 
-test('a reset does not drop the waiting write of another client that has closed', async (t) => {
-  const { cluster, leaving, onB, leave } = await start(t, 'c')
-  const closing = await cluster.connect('c')
-  cluster.depose(1)
-  await closing.say('SET t closed\r\n', 10)
-  Object(closing.connection).peer.destroy()
-  await leaving.say(`SET ${otherOfB} reset\r\n`, 10)
-  await leave('reset')
-  await cluster.pass(200)
-  cluster.elect(1, 'b')
-  await cluster.pass(500)
-  assert.equal(await onB.say(`MGET t ${otherOfB}\r\n`, 100), '*2\r\n$6\r\nclosed\r\n$-1\r\n')
-})
-
 for (const way of ['close', 'reset']) {
-  const outcome = `${way === 'close' ? 'runs' : 'does not run'} after a ${way}`
-  const expected = way === 'close' ? '$3\r\nold\r\n' : '$-1\r\n'
+  const outcome = `runs after a ${way}`
+  const expected = '$3\r\nold\r\n'
 
   for (const command of ['SET t old', 'MSET s old t old']) {
     test(`${command} that waits for a leader ${outcome}`, async (t) => {
@@ -101,14 +87,14 @@ for (const way of ['close', 'reset']) {
     assert.equal(await staying.call('GET', key), expected)
   })
 
-  test(`a write that waits for a lock of its own server ${outcome}`, async (t) => {
+  test(`a write that waits for a lock of its own server ${way === 'close' ? 'runs' : 'does not run'} after a ${way}`, async (t) => {
     const { cluster, leaving, onB, leave, lock } = await start(t, 'b')
     const unlock = lock('b', 1, 't')
     await leaving.say('SET t old\r\n', 100)
     await leave(way)
     unlock()
     await cluster.pass(100)
-    assert.equal(await onB.say('GET t\r\n', 200), expected)
+    assert.equal(await onB.say('GET t\r\n', 200), way === 'close' ? expected : '$-1\r\n')
   })
 }
 
@@ -125,15 +111,14 @@ for (const command of ['SET t old', 'MSET s old t old']) {
   })
 }
 
-test('a write across shards that has yet to lock a key does not overwrite it after a reset', async (t) => {
-  const { cluster, leaving, onA, onB, leave, lock } = await start(t, 'c')
+test('a write across shards that waits for its first lock runs after a reset', async (t) => {
+  const { cluster, leaving, onA, leave, lock } = await start(t, 'c')
   const unlock = lock('a', 0, 's')
   await leaving.say('MSET s old t old\r\n', 100)
   await leave('reset')
-  assert.equal(await onB.say('SET t new\r\n', 100), '+OK\r\n')
   unlock()
   await cluster.pass(200)
-  assert.equal(await onA.say('MGET s t\r\n', 200), '*2\r\n$-1\r\n$3\r\nnew\r\n')
+  assert.equal(await onA.say('MGET s t\r\n', 200), '*2\r\n$3\r\nold\r\n$3\r\nold\r\n')
 })
 
 test('writes whose clients were reset while they waited for a lock do not keep it from the next write', async (t) => {
