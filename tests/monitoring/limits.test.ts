@@ -28,21 +28,10 @@ for (const workers of [1, 2]) {
   }, async (t) => {
     const { redis, info, metrics } = await serve(t, [`--workers=${workers}`])
     const isFiring = async (): Promise<boolean> => firingAlerts(await metrics()).includes('OrbitMemoryHigh/maxmemory')
-    assert.equal(await info('used_memory').then(Number).then(Boolean), true)
     await redis.config('SET', 'maxmemory', 4 * MiB)
-    assert.deepEqual([await info('used_memory'), await isFiring()], ['1', false])
-    let peak = 1
-    const assertConsistent = async (): Promise<void> => {
-      const text = await redis.info('memory')
-      const field = (name: string): string => new RegExp(`^used_memory${name}:(.*)`, 'm').exec(text)![1]
-      const used = Number(field(''))
-      peak = Math.max(peak, used)
-      assert.deepEqual(
-        [Number(field('_peak')), field('_peak_perc'), Number(field('_dataset')) + Number(field('_overhead'))],
-        [peak, `${((100 * used) / peak).toFixed(2)}%`, used],
-      )
-      assert.equal(field('_human') === field('_peak_human'), used === peak)
-    }
+    assert.deepEqual([await info('maxmemory_used'), await isFiring()], ['0', false])
+    // These measure the process, whose heap is larger than the limit even without any key.
+    for (const name of ['used_memory', 'used_memory_peak']) assert.ok(Number(await info(name)) > 4 * MiB, name)
     // The keys of each tag go to one shard, and the two tags to different ones.
     for (const tag of ['a', 'b']) {
       let count = 0
@@ -51,16 +40,12 @@ for (const workers of [1, 2]) {
       }, /OOM/)
       const bytes = count * (7 + 50_000 + 128)
       assert.equal(Number(await info('maxmemory_used')), bytes)
-      assert.equal(Number(await info('used_memory')), workers * bytes)
+      assert.notEqual(Number(await info('used_memory_dataset')), workers * bytes)
       assert.equal(highest(await metrics(), /^orbit_maxmemory_used_bytes/), bytes)
       assert.ok(workers * bytes > 0.95 * 4 * MiB && (await isFiring()))
-      await assertConsistent()
       if (tag === 'b') break
       await redis.flushall()
       await eventually(async () => (await info('maxmemory_used')) === '0')
-      await redis.set('{b}small', 'v')
-      await assertConsistent()
-      await redis.del('{b}small')
     }
     await redis.config('SET', 'maxmemory-policy', 'allkeys-lru')
     await eventually(async () => !(await isFiring()))

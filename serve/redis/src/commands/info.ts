@@ -134,21 +134,9 @@ function clients({ server, limits }: Call): Lines {
   }
 }
 
-/** The highest `used_memory` that each shard has reported while `maxmemory` was set. */
-const limitedPeaks = new WeakMap<object, number>()
-
 function memory({ server }: Call): Lines {
-  const { usedBytes: allocated, peakBytes, heapTotalBytes, residentBytes: rss } = processMemory()
+  const { usedBytes: used, peakBytes: peak, heapTotalBytes, residentBytes: rss } = processMemory()
   const { store } = server.info()
-  const { bytesMax } = server.memoryLimit
-  let [used, peak, dataset] = [allocated, peakBytes, store.indexBytes]
-  if (bytesMax > 0) {
-    // Monitoring tools divide `used_memory` by `maxmemory`. Each shard has an equal share of that, so the fullest decides.
-    // They also divide by `used_memory`, which is never 0 in Redis.
-    used = dataset = Math.max(1, Math.round(store.cacheUsedRatio * bytesMax))
-    peak = Math.max(used, limitedPeaks.get(server.memoryLimit) ?? 0)
-    limitedPeaks.set(server.memoryLimit, peak)
-  }
   return {
     used_memory: used,
     used_memory_human: formatBytes(used),
@@ -157,11 +145,11 @@ function memory({ server }: Call): Lines {
     used_memory_peak: peak,
     used_memory_peak_human: formatBytes(peak),
     used_memory_peak_perc: percentOf(used, peak),
-    used_memory_overhead: Math.max(0, used - dataset),
+    used_memory_overhead: Math.max(0, used - store.indexBytes),
     used_memory_startup: 0,
-    used_memory_dataset: dataset,
-    used_memory_dataset_perc: percentOf(dataset, used),
-    allocator_allocated: allocated,
+    used_memory_dataset: store.indexBytes,
+    used_memory_dataset_perc: percentOf(store.indexBytes, used),
+    allocator_allocated: used,
     allocator_active: heapTotalBytes,
     allocator_resident: rss,
     used_memory_lua: 0,
@@ -170,8 +158,8 @@ function memory({ server }: Call): Lines {
     number_of_cached_scripts: server.scripts.count,
     number_of_functions: 0,
     number_of_libraries: 0,
-    mem_fragmentation_ratio: (rss / allocated).toFixed(2),
-    mem_fragmentation_bytes: rss - allocated,
+    mem_fragmentation_ratio: (rss / used).toFixed(2),
+    mem_fragmentation_bytes: rss - used,
     mem_not_counted_for_evict: 0,
     mem_replication_backlog: 0,
     mem_total_replication_buffers: 0,
@@ -180,8 +168,8 @@ function memory({ server }: Call): Lines {
     mem_cluster_links: 0,
     mem_aof_buffer: 0,
     mem_allocator: 'v8',
-    maxmemory: bytesMax,
-    maxmemory_human: formatBytes(bytesMax),
+    maxmemory: server.memoryLimit.bytesMax,
+    maxmemory_human: formatBytes(server.memoryLimit.bytesMax),
     maxmemory_used: store.cacheBytes,
     maxmemory_policy: server.memoryLimit.policy,
     active_defrag_running: 0,

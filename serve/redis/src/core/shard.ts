@@ -67,8 +67,7 @@ export interface StoreTotals
   readonly revisionMax: number
   /** The bytes that count against `maxmemory`. They are counted only while it is set. */
   readonly cacheBytes: number
-  /** The share of its limit that the fullest store uses, and the share that it cannot evict. */
-  readonly cacheUsedRatio: number
+  /** The share of its limit that the fullest store cannot evict. */
   readonly cacheHeldRatio: number
   /** Sums a numeric field of the engines' `details`. */
   detail(name: string): number
@@ -87,7 +86,6 @@ export function totalsOf(stores: readonly StoreStats[]): StoreTotals {
     writeFailure: stores.find(({ writeFailure }) => writeFailure !== '')?.writeFailure ?? '',
     evictions: sum(({ cache }) => cache?.evictions ?? 0),
     cacheBytes: sum(({ cache }) => cache?.bytes ?? 0),
-    cacheUsedRatio: Math.max(0, ...caches.map(({ bytes, bytesMax }) => bytes / bytesMax)),
     cacheHeldRatio: Math.max(
       0,
       ...caches.map(({ bytes, evictableBytes, bytesMax }) => (bytes - evictableBytes) / bytesMax),

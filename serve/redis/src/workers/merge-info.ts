@@ -43,31 +43,14 @@ function sectionsOf(text: string): Map<string, Map<string, string>> {
 }
 
 function* mergeSection(first: Lines, others: readonly Lines[]): Iterable<string> {
-  const limited = Number(first.get('maxmemory')) > 0 ? limitedMemory([first, ...others]) : {}
   for (const [name, value] of first) {
     const values = [value, ...others.map((lines) => lines.get(name)).filter((found) => found !== undefined)]
-    yield `${name}:${limited[name] ?? merge(name, values)}`
+    yield `${name}:${merge(name, values)}`
   }
   const missing = new Set(others.flatMap((lines) => [...lines.keys()]).filter((name) => !first.has(name)))
   for (const name of [...missing].sort()) {
     if (!withFields.test(name)) continue
     yield `${name}:${sumOfFields(others.map((lines) => lines.get(name) ?? ''))}`
-  }
-}
-
-/** While `maxmemory` is set, the shard that is nearest to its share of it speaks for all. */
-function limitedMemory(shards: readonly Lines[]): Record<string, string | undefined> {
-  const highest = (name: string): Lines =>
-    shards.reduce((most, lines) => (Number(lines.get(name)) > Number(most.get(name)) ? lines : most))
-  const [fullest, highestEver] = [highest('used_memory'), highest('used_memory_peak')]
-  const [used, peak] = [fullest.get('used_memory'), highestEver.get('used_memory_peak')]
-  return {
-    used_memory: used,
-    used_memory_human: fullest.get('used_memory_human'),
-    used_memory_dataset: used,
-    used_memory_peak: peak,
-    used_memory_peak_human: highestEver.get('used_memory_peak_human'),
-    used_memory_peak_perc: `${((100 * Number(used)) / Number(peak)).toFixed(2)}%`,
   }
 }
 
