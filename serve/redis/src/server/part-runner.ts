@@ -54,16 +54,27 @@ export class PartRunner {
   run(shard: RedisShard, hosted: Shard, work: Work, records: readonly Change[]): Uint8Array[] {
     return this.write(shard, new LimitedChanges(hosted, records, work.nowMs), (call) => {
       this.restoreExpired(shard, work)
-      return this.#runCommands(call, work)
+      const lapsed = work.expiries?.filter((piece) => isAbsent(shard, piece)) ?? []
+      const replies = this.#runCommands(call, work)
+      for (const piece of lapsed) this.runPiece(piece)
+      return replies
     })
   }
 
+  /** Inside `try`, runs the commands of a part that may write. */
+  tryWrites(call: Call, work: Work): void {
+    const { laterCount } = call.server
+    for (const words of work.commands)
+      if (this.find(argumentsOf(words)).mayWrite) this.runPiece({ ...work, words }, work.user)
+    this.takeEffects(laterCount)
+  }
+
   /** Inside `write`, puts back the keys that a vote saw and that have expired since. It notifies nobody. */
-  restoreExpired({ databases, notifications }: RedisShard, { expiring = [] }: Pick<Work, 'expiring'>): void {
+  restoreExpired(shard: RedisShard, { expiring = [] }: Pick<Work, 'expiring'>): void {
     for (const piece of expiring) {
-      if (revisionOfName(databases, String.fromCharCode(piece.database) + piece.words[1]) > 0) continue
+      if (!isAbsent(shard, piece)) continue
       this.runPiece(piece)
-      notifications.take()
+      shard.notifications.take()
     }
   }
 
@@ -186,6 +197,10 @@ export class PartRunner {
       databases.enter(call, session)
     }
   }
+}
+
+function isAbsent({ databases }: RedisShard, { database, words }: Piece): boolean {
+  return revisionOfName(databases, String.fromCharCode(database) + words[1]) === 0
 }
 
 /**

@@ -6,11 +6,13 @@
  * from its expiry to be copied gets that expiry again, so it never becomes permanent.
  */
 
-import { MiB, minute, Random } from '@orbitkv/base'
+import { KiB, MiB, minute, Random, second } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
 import { type Change, Loads, type RecordView } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
 import { checkSize } from '@orbitkv/transactions'
+import { headerOf } from '../collections/collections.ts'
+import { unknownSize } from '../collections/header.ts'
 import { redisKeyspace, storageIndexOfKeys, stringTag } from '../collections/keyspaces.ts'
 import { PendingChanges } from '../collections/pending.ts'
 import type { Call } from '../core/command.ts'
@@ -47,6 +49,9 @@ export interface Trial {
 const expiringMsMax = minute
 /** The copies of watched keys share a batch with the largest part. */
 const watchedBytesMax = 16 * MiB
+/** Watched keys that outlast the usual commit are copied only up to this size, which costs less than the commit itself. */
+const cheapBytesMax = 8 * KiB
+const commitMsUsual = second
 
 export class Trials {
   readonly runner: PartRunner
@@ -90,25 +95,41 @@ export class Trials {
     })
   }
 
-  /** Adds copies of the watched keys that expire. A client relies on WATCH to run its commands on the keys that it has read. */
+  /**
+   * Adds copies of the watched keys that expire. A client relies on WATCH to run its commands on the keys that it has read. A key
+   * that is not worth a copy gets only the expiry that the commands would leave it, so it never becomes permanent.
+   */
   withWatchedKeys(work: Work): Work {
     const { databases, owner } = this.shard
     const { protocol, watched } = work
+    const nowMs = owner.now()
+    let copiedBytes = 0
     const keys = watched.flatMap(([name]) => {
       const [database, key] = [name.charCodeAt(0), name.slice(1)]
-      return needsCopy(recordOf(databases, database, key), owner.now()) ? { database, key } : []
+      const record = recordOf(databases, database, key)
+      if (!needsCopy(record, nowMs)) return []
+      const bytes = copiedBytes + key.length + sizeOf(record)
+      const isCopied = bytes <= (record.expiresAt <= nowMs + commitMsUsual ? watchedBytesMax : cheapBytesMax)
+      if (isCopied) copiedBytes = bytes
+      return { place: { database, protocol }, key, isCopied }
     })
     if (keys.length === 0) return work
-    const nowMs = owner.now()
-    const copies = this.within(nowMs, 0, (call) =>
-      keys.flatMap(({ database, key }) => this.#copy(call, { database, protocol }, key) ?? []),
-    )
-    let bytes = 0
-    const expiring = copies.filter(({ words }) => {
-      bytes += words[1].length + words[3].length
-      return bytes <= watchedBytesMax
+    return this.within(nowMs, 0, (call) => {
+      let bytes = 0
+      const expiring = keys
+        .flatMap(({ place, key, isCopied }) => (isCopied && this.#copy(call, place, key)) || [])
+        .filter(({ words }) => {
+          bytes += words[1].length + words[3].length
+          return bytes <= watchedBytesMax
+        })
+      const others = keys.filter(({ isCopied }) => !isCopied)
+      if (others.length > 0) this.runner.tryWrites(call, work)
+      const expiries = others.flatMap(({ place, key }) => {
+        const expiresAt = recordOf(call.databases, place.database, key)?.expiresAt
+        return expiresAt ? { ...place, words: ['pexpireat', key, `${expiresAt}`] } : []
+      })
+      return { ...work, nowMs, expiring, expiries }
     })
-    return { ...work, nowMs, expiring }
   }
 
   tryPiece(call: Call, piece: Piece): TriedPiece {
@@ -181,6 +202,13 @@ function recordOf(databases: Call['databases'], database: number, key: string): 
 function needsCopy(record: RecordView | undefined, nowMs: number): record is RecordView {
   if (record === undefined || record.expiresAt === 0) return false
   return record.tag === stringTag || record.expiresAt <= nowMs + expiringMsMax
+}
+
+/** A collection of format 1 does not state its size. A stream's size leaves out its consumer groups. */
+function sizeOf(record: RecordView): number {
+  if (record.tag === stringTag) return record.valueBytes
+  const { sizeBytes } = headerOf(record)
+  return sizeBytes === unknownSize ? Number.POSITIVE_INFINITY : sizeBytes
 }
 
 /** The commands that set the expiry of each written collection to what the trial has left. */

@@ -5,6 +5,7 @@ import { type TestContext, test } from 'node:test'
 import { Random } from '@orbitkv/base'
 import { Router } from '@orbitkv/routing'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { PartRunner } from '../server/part-runner.ts'
 import { TestClient } from '../server/server-suite.ts'
 import { startTestWorkers, type TestWorkersOptions } from './workers-suite.ts'
 
@@ -74,23 +75,56 @@ test('a change to a watched key on any shard aborts the transaction', async (con
   }
 })
 
-test('a watched key that expires after the vote is changed as it was, and still expires', async (context) => {
-  const { workers, keys, client } = await start(context)
+/** Lets that much time pass between the vote of the other shard and the decision. */
+async function startWithSlowCommits(context: TestContext, delayMs: number) {
+  const started = await start(context)
+  const { clock } = started.workers
   const { call } = Router.prototype
   context.mock.method(Router.prototype, 'call', async function (this: Router, ...args: Parameters<Router['call']>) {
+    const reply = await call.apply(this, args)
     if ((args[2] as { kind: string }).kind === 'prepare') {
-      const vote = await call.apply(this, args)
-      workers.clock.stepWall(2000)
-      await workers.clock.sleep(1)
-      return vote
+      clock.stepWall(delayMs)
+      await clock.sleep(1)
     }
-    return call.apply(this, args)
+    return reply
   })
-  // The first key is on the coordinator.
+  return started
+}
+
+const manyFields = Array.from({ length: 400 }, (_, i) => `field${i}`)
+
+test('a watched key that expires after the vote is changed as it was, and still expires', async (context) => {
+  const { keys, client } = await startWithSlowCommits(context, 6000)
+  // The first key is on the coordinator. It is small, and the other is large but about to expire.
   const [a, b] = keys
-  await client.say(`SET ${a} 5 PX 1000\r\nHSET ${b} n 5\r\nPEXPIRE ${b} 1000\r\nWATCH ${a} ${b}\r\n`)
+  await client.call('HSET', b, ...manyFields)
+  await client.say(`SET ${a} 5 PX 5000\r\nHSET ${b} n 5\r\nPEXPIRE ${b} 1000\r\nWATCH ${a} ${b}\r\n`)
   assert.equal(await exec(client, ['INCR', a], ['HINCRBY', b, 'n', '1']), '*2 :6 :6')
   assert.equal(flat(await client.call('EXISTS', a, b)), ':0')
+})
+
+test('large watched keys are not copied, and a slow commit leaves them the expiry that its commands would', async (context) => {
+  const { keys, client, other: listener } = await startWithSlowCommits(context, 60_000)
+  const [text, hash, queue, replaced] = keys
+  for (const key of [hash, replaced]) await client.call('HSET', key, ...manyFields)
+  await client.call('SET', text, 'x'.repeat(10_000))
+  await client.call('RPUSH', queue, ...manyFields)
+  for (const key of [text, hash, queue, replaced]) await client.call('EXPIRE', key, '30')
+  await client.call('WATCH', text, hash, queue, replaced)
+  const pieces = context.mock.method(PartRunner.prototype, 'runPiece').mock
+  const script = "redis.call('PUBLISH', 'news', 'once') return redis.call('HINCRBY', KEYS[1], 'n', 1)"
+  await listener.call('SUBSCRIBE', 'news')
+  const commands = [
+    ['APPEND', text, 'y'],
+    ['EVAL', script, '1', hash],
+    ['LPOP', queue],
+    ['RPUSH', queue, 'last'],
+  ]
+  assert.match(await exec(client, ...commands, ['SET', replaced, 'new']), /^\*5 /)
+  assert.equal(pieces.calls.filter((call) => call.arguments[0].words[0] === 'dump').length, 0)
+  assert.equal(flat(await client.call('EXISTS', text, hash, queue)), ':0')
+  assert.equal(flat(await client.call('GET', replaced)), 'new')
+  assert.equal(listener.received.match(/once/g)?.length, 1)
 })
 
 for (const compatible of [false, true]) {

@@ -21,9 +21,11 @@ export interface Work {
   readonly watched: [name: string, revision: number][]
   /** It aborts if a write after this time has overtaken it. See server/overtaking.ts. */
   yieldsAfterMs?: number | undefined
-  /** A shard's vote sets these two if a watched key expires. See `PieceWork`. */
+  /** A shard's vote sets these three if a watched key expires. See `PieceWork`. */
   readonly nowMs?: number
   readonly expiring?: readonly Piece[]
+  /** PEXPIREAT commands for the watched keys without a copy. Each runs last if its key has expired since the vote. */
+  readonly expiries?: readonly Piece[]
 }
 
 /** A command whose keys are all on one shard. */
