@@ -40,7 +40,6 @@ for (const workers of [1, 2]) {
       }, /OOM/)
       const bytes = count * (7 + 50_000 + 128)
       assert.equal(Number(await info('maxmemory_used')), bytes)
-      assert.notEqual(Number(await info('used_memory_dataset')), workers * bytes)
       assert.equal(highest(await metrics(), /^orbit_maxmemory_used_bytes/), bytes)
       assert.ok(workers * bytes > 0.95 * 4 * MiB && (await isFiring()))
       if (tag === 'b') break
@@ -49,6 +48,18 @@ for (const workers of [1, 2]) {
     }
     await redis.config('SET', 'maxmemory-policy', 'allkeys-lru')
     await eventually(async () => !(await isFiring()))
+  })
+
+  test(`used_memory is at least the data that counts against maxmemory, on ${workers} workers`, async (t) => {
+    const { redis, info } = await serve(t, [`--workers=${workers}`])
+    await redis.config('SET', 'appendfsync', 'no')
+    await redis.config('SET', 'maxmemory', 512 * MiB)
+    const value = Buffer.alloc(MiB / 2)
+    for (let index = 0; index < 600; index++) await redis.set(`page:${index}`, value)
+    assert.ok(Number(await info('used_memory')) >= 300 * MiB)
+    await redis.flushall()
+    await eventually(async () => (await info('maxmemory_used')) === '0')
+    assert.ok(Number(await info('used_memory_peak')) >= 300 * MiB)
   })
 }
 

@@ -6,7 +6,7 @@ import type { Durations } from '@orbitkv/metrics'
 import { databaseCount, redisKeyspace } from '../collections/keyspaces.ts'
 import type { Call, CommandSpec } from '../core/command.ts'
 import { modeOf } from '../core/ports.ts'
-import { processMemory } from '../core/process-memory.ts'
+import { processMemory, usedMemoryFields } from '../core/process-memory.ts'
 import { redisVersion } from '../core/version.ts'
 import { expiriesOf } from './info-expiries.ts'
 
@@ -137,14 +137,13 @@ function clients({ server, limits }: Call): Lines {
 function memory({ server }: Call): Lines {
   const { usedBytes: used, peakBytes: peak, heapTotalBytes, residentBytes: rss } = processMemory()
   const { store } = server.info()
+  const { used_memory, used_memory_human, ...peaks } = usedMemoryFields(used, peak, store.cacheBytes)
   return {
-    used_memory: used,
-    used_memory_human: formatBytes(used),
+    used_memory,
+    used_memory_human,
     used_memory_rss: rss,
     used_memory_rss_human: formatBytes(rss),
-    used_memory_peak: peak,
-    used_memory_peak_human: formatBytes(peak),
-    used_memory_peak_perc: percentOf(used, peak),
+    ...peaks,
     used_memory_overhead: Math.max(0, used - store.indexBytes),
     used_memory_startup: 0,
     used_memory_dataset: store.indexBytes,

@@ -3,6 +3,8 @@
  * values come from the first shard. A per-database, per-command or per-error line is included if any shard has it.
  */
 
+import { usedMemoryFields } from '../core/process-memory.ts'
+
 /** Counters that each shard or worker keeps separately. */
 const summed =
   /^(orbitkv_shards|connected_clients|cluster_connections|blocked_clients|clients_in_timeout_table|pubsub\w*|mem_clients_normal|used_memory_dataset|maxmemory_used|rdb_changes_since_last_save|aof_current_size|log_(revision|segments|syncs)|disk_bytes|total_(?!system)\w+|instantaneous_\w+|rejected_connections|cut_connections|expired_keys|evicted_keys|keyspace_(hits|misses)|turns(_withheld)?|acl_access_denied_\w+|rate_limited_commands)$/
@@ -43,9 +45,13 @@ function sectionsOf(text: string): Map<string, Map<string, string>> {
 }
 
 function* mergeSection(first: Lines, others: readonly Lines[]): Iterable<string> {
+  const limitedBytes = [first, ...others].reduce((sum, lines) => sum + Number(lines.get('maxmemory_used') ?? 0), 0)
+  const memory = first.has('maxmemory_used')
+    ? usedMemoryFields(Number(first.get('used_memory')), Number(first.get('used_memory_peak')), limitedBytes)
+    : {}
   for (const [name, value] of first) {
     const values = [value, ...others.map((lines) => lines.get(name)).filter((found) => found !== undefined)]
-    yield `${name}:${merge(name, values)}`
+    yield `${name}:${memory[name] ?? merge(name, values)}`
   }
   const missing = new Set(others.flatMap((lines) => [...lines.keys()]).filter((name) => !first.has(name)))
   for (const name of [...missing].sort()) {
