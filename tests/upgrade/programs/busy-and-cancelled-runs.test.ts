@@ -58,6 +58,11 @@ async function openShop(t: TestContext) {
         await outside.reply.promise
         return [before, ctx.connections().length]
       },
+      async pollInStep(ctx) {
+        const before = ctx.connections().length
+        await ctx.step('ask', () => outside.reply.promise)
+        return [before, ctx.connections().length]
+      },
     },
   })
   const actors = await testActors({ actors: [Stock, Order] })
@@ -116,16 +121,18 @@ test("a run catches its callee's own routing error", async (t) => {
   assert.deepEqual(log, ['routing.unavailable'])
 })
 
-test('no connection opens while a method that has listed the connections is busy', async (t) => {
-  const { actors, outside, order } = await openShop(t)
-  const turns = async () => {
-    for (let turn = 0; turn < 50; turn++) await nextTurn()
-  }
-  const counts = order.poll()
-  await turns()
-  const page = actors.connect('order', 'a')
-  await turns()
-  outside.reply.resolve()
-  assert.deepEqual(await counts, [0, 0])
-  await page.ready
-})
+for (const method of ['poll', 'pollInStep'] as const) {
+  test(`no connection opens while ${method} is busy and has listed the connections`, async (t) => {
+    const { actors, outside, order } = await openShop(t)
+    const turns = async () => {
+      for (let turn = 0; turn < 50; turn++) await nextTurn()
+    }
+    const counts = order[method]()
+    await turns()
+    const page = actors.connect('order', 'a')
+    await turns()
+    outside.reply.resolve()
+    assert.deepEqual(await counts, [0, 0])
+    await page.ready
+  })
+}

@@ -410,7 +410,10 @@ export class ShardTurn implements TurnHost {
     const { address } = this.#activation
     const header = records.get('runs', address.key(this.runId()))?.header
     if (header === undefined) throw actorErrors.run_cancelled({ actor: this.#activation.label, run: this.runId() })
-    this.stored = new TurnRun(this.type, header, readJournal(records, address, this.runId(), header))
+    const journal = readJournal(records, address, this.runId(), header)
+    this.stored = new TurnRun(this.type, header, journal)
+    // A replay takes the list from the journal.
+    this.hasListedConnections = journal.observations.some((one) => one.kind === 'read' && one.name === 'connections')
     this.isFormat4 &&= header.pages === undefined
     if (header.readsAtFailure !== undefined) this.#environment.runs.change(address, this.runId(), checkRetry)
   }
