@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { EventEmitter } from 'node:events'
 import { test } from 'node:test'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { Interrupts } from './interrupts.ts'
 
 function attached() {
@@ -82,5 +83,16 @@ test("under npm one repetition of the first signal is npm's own, unless it comes
     )
     for (nowMs of times) source.emit('SIGINT')
     assert.equal(count, stops)
+  }
+})
+
+test('a command that ignores a hangup stops when npx ends, unless a hangup follows in the same turn', async () => {
+  for (const isHungUp of [true, false]) {
+    const { source, interrupts } = attached()
+    interrupts.ignoreHangup()
+    interrupts.abandon()
+    if (isHungUp) source.emit('SIGHUP')
+    await nextTurn()
+    assert.equal(interrupts.signal.aborted, !isHungUp)
   }
 })

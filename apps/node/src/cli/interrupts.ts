@@ -96,7 +96,12 @@ export class Interrupts {
 
   /** Notes that the parent or the terminal has gone, and stops. */
   abandon(): void {
-    // The logout has also ended npx or the launcher.
+    // A logout also ends npx or the launcher, and a busy event loop notices that before the hangup.
+    if (this.#ignoresHangup) setImmediate(() => this.#abandonNow())
+    else this.#abandonNow()
+  }
+
+  #abandonNow(): void {
     if (this.#hasOutlivedHangup) return
     this.isAbandoned = true
     this.stop()
