@@ -260,8 +260,8 @@ export class NativeConnection implements Http2Connection, StreamOwner {
   }
 
   #write(length: number): void {
-    // A large write borrows the shared buffer, and keeps it if the socket cannot take everything at once.
-    const isBorrowed = length > bufferBytes / 8
+    // A large write borrows the shared buffer, and keeps it if the socket cannot take everything at once. TLS never can.
+    const isBorrowed = length > bufferBytes / 8 && !('encrypted' in this.#socket)
     const bytes = output.subarray(0, length)
     this.#socket.write(isBorrowed ? bytes : Buffer.from(bytes), this.#onWritten)
     if (this.#socket.writableLength === 0) return
