@@ -1,9 +1,9 @@
 /**
- * Finds the writes that have overtaken a transaction whose connection was reset while it waited for a place.
+ * Finds the writes that have overtaken an MSET across shards whose connection was reset while it waited for a place.
  *
- * Such a transaction must run, since a program may send a write and exit with unread replies. But the program may instead have
- * given up, and written the same keys again. The transaction therefore aborts if it would replace a value that was written
- * after it arrived. Other transactions across shards do not count, because they have waited in the same lines.
+ * Such an MSET must run, since a program may send a write and exit with unread replies. But the program may instead have given up,
+ * and written the same keys again. The MSET therefore aborts if it would replace a value that was written after it arrived. Other
+ * transactions across shards do not count, because they have waited in the same lines.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -32,11 +32,12 @@ export class Overtaking {
     this.#revisions[this.#count++ % revisionsMax] = this.#shard.owner.revision
   }
 
-  /** Whether the command would replace a value that was written after that time. */
+  /** Whether this part of an MSET would replace a value that was written after that time. */
   overwrites({ database, words }: Omit<Piece, 'protocol'>, afterMs: number | undefined): boolean {
     if (afterMs === undefined) return false
     const before = this.#revisionAt(afterMs)
-    return replacedKeys(words).some((key) => {
+    const keys = words.filter((_, index) => index % 2 === 1)
+    return keys.some((key) => {
       const revision = revisionOfName(this.#shard.databases, String.fromCharCode(database) + key)
       return revision > before && !this.#revisions.includes(revision)
     })
@@ -53,10 +54,4 @@ export class Overtaking {
       throw error
     }
   }
-}
-
-function replacedKeys([name, ...args]: Piece['words']): string[] {
-  if (/^mset$/i.test(name)) return args.filter((_, index) => index % 2 === 0)
-  const isSet = /^(p?setex|set)$/i.test(name) && !args.slice(2).some((option) => /^nx$/i.test(option))
-  return isSet ? [args[0]] : []
 }

@@ -223,7 +223,7 @@ for (const [crowdSize, line, compatible] of [
   [342, 'the admission with compatible = true', true],
   [700, 'the intake', false],
 ] as const) {
-  test(`a write that waits in ${line} runs after a reset, unless it would replace a newer value`, async (context) => {
+  test(`a write that waits in ${line} runs after a reset, unless it is an MSET that would replace a newer value`, async (context) => {
     const { workers, keys, client } = await start(context, { limits: { compatible } })
     const { network, listeningServers, pass } = workers
     const connect = async (host: string) =>
@@ -231,10 +231,11 @@ for (const [crowdSize, line, compatible] of [
     const pairOf = (name: string): string[] => [workers.keyOf(0, name), workers.keyOf(1, name)]
     const setBoth = (name: string): string => `MSET ${pairOf(name).join(' old ')} old\r\n`
     const [counter, own] = pairOf('counted')
+    const [shared] = pairOf('shared')
     const writes = {
       exited: setBoth('exited'),
       contended: `MSET ${keys[0]} 2 ${keys[1]} 2 ${pairOf('contended')[0]} old\r\n`,
-      counted: `MULTI\r\nINCR ${counter}\r\nSET ${own} old\r\nEXEC\r\n`,
+      counted: `MULTI\r\nINCR ${counter}\r\nSET ${own} old\r\nSET ${shared} old\r\nEXEC\r\n`,
       overtaken: setBoth('overtaken'),
     }
     const connecting = Promise.all([...Object.keys(writes), ...Array(crowdSize).fill('crowd')].map(connect))
@@ -250,6 +251,7 @@ for (const [crowdSize, line, compatible] of [
     for (const host of Object.keys(writes)) network.cut(host)
     await pass(30)
     assert.equal(await client.say(`SET ${pairOf('overtaken')[0]} new\r\nINCR ${counter}\r\n`, 30), '+OK\r\n:1\r\n')
+    assert.equal(await client.say(`SET ${shared} new\r\n`, 30), '+OK\r\n')
     release()
     await pass(10_000)
     const stored = await client.call('MGET', ...pairOf('exited'), pairOf('contended')[0], counter, own)

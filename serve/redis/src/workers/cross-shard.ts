@@ -39,7 +39,7 @@ const firstReportMs = 10
 const reportEveryMs = 500
 const notRunCodes = ['routing.unavailable', 'routing.overloaded', 'routing.no_such_service']
 
-/** A reset abandons it, but does not stop it, since a program may send a write and exit. See server/overtaking.ts. */
+/** A reset abandons an MSET, but does not stop it, since a program may send a write and exit. See server/overtaking.ts. */
 class WriteJob extends Job {
   readonly arrivedMs: number
 
@@ -184,7 +184,8 @@ export class CrossShardRequests {
     const mayRunLong = !placement.isCluster || work.commands.some(([name]) => /^eval/i.test(name))
     const runMs = this.spansShards && mayRunLong ? 2 * rehearsalMsMax(limits) : 0
     const job = new WriteJob(clock.now())
-    client.onReset?.(() => job.abandon())
+    const isMset = work.commands.length === 1 && /^mset$/i.test(work.commands[0][0])
+    if (isMset) client.onReset?.(() => job.abandon())
     const entered = this.#intake.enter({ job, timeoutMs: () => limits.clusterTimeoutMs + runMs })
     const { leave } = entered instanceof Promise ? await entered : entered
     if (entered instanceof Promise && job.isAbandoned) work.yieldsAfterMs = job.arrivedMs
