@@ -62,6 +62,8 @@ test('SIGHUP stops an import that a supervisor has started with a log file', { s
 test('the users of the source are no omission', { skip }, async (t) => {
   const source = await startSource(t)
   await source.client.call('ACL', 'SETUSER', 'app')
-  const { stdout } = await runInProcess(['import', source.url, '--json'], { folder: temporaryFolder(t).path })
+  const folder = temporaryFolder(t).path
+  const { code, stdout, stderr } = await runInProcess(['import', source.url, '--data', 'data', '--json'], { folder })
+  assert.equal(code, 0, stderr)
   assert.deepEqual(JSON.parse(stdout).notes, [])
 })
