@@ -4,8 +4,8 @@
  * The worker has one processor, which runs everything in arrival order: requests, refusals, replies and timers. So a loaded
  * worker is late for all of them, as an event loop is. The callers time out, pause and retry as the client does.
  *
- * Every run checks that work does not start once it was refused or its connection was reset, and that the work of a connection
- * starts in order.
+ * Every run checks that work does not start once it was refused or cancelled, and that the work of a connection starts in order.
+ * A reset in this model cancels all the work of its connection.
  */
 
 import assert from 'node:assert/strict'
