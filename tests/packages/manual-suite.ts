@@ -15,8 +15,8 @@ import { moveShopUp } from './shop-journey.ts'
 import { type Installation, Walkthrough } from './walkthrough.ts'
 
 /** For pages that leave these ports at their defaults. */
-const defaultPorts = 'export ORBIT_REDIS_PORT=7379 ORBIT_MONITORING_METRICS_ENDPOINT=127.0.0.1:9090'
-const checkTypes = `"$CHECKOUT/node_modules/.bin/tsc" --strict --noEmit --skipLibCheck --module nodenext \
+export const defaultPorts = 'export ORBIT_REDIS_PORT=7379 ORBIT_MONITORING_METRICS_ENDPOINT=127.0.0.1:9090'
+export const checkTypes = `"$CHECKOUT/node_modules/.bin/tsc" --strict --noEmit --skipLibCheck --module nodenext \
   --allowImportingTsExtensions --types node --typeRoots "$CHECKOUT/node_modules/@types" *.ts`
 
 /** The reason to skip a test, if one of its commands is missing. */
@@ -26,7 +26,7 @@ function needs(...commands: string[]): string | false {
 }
 
 /** The text under a heading, up to the next heading. */
-function section(page: string, heading: string): string {
+export function section(page: string, heading: string): string {
   const text = page.split(/^##+ /m).find((part) => part.startsWith(`${heading}\n`))
   assert.ok(text, `the page has no heading "${heading}"`)
   return text
@@ -46,7 +46,7 @@ export function manualSuite(installation: Installation, { isThorough }: { isThor
   })
 
   test('the samples of the key-value pages compile under the settings of tsc --init', (t) =>
-    checkSampleTypes(installed, temporaryFolder(t).path))
+    checkSampleTypes(installed, temporaryFolder(t).path, read))
 
   test("the README's steps work in their order", { skip: needs('curl', 'redis-cli', 'etcdctl') }, async (t) => {
     const reader = await Walkthrough.begin(t, installation)

@@ -2,11 +2,11 @@
 
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { root } from '../support/files.ts'
 
-const guides = [
+const presentGuides = [
   'cache',
   'client',
   'durability',
@@ -37,9 +37,13 @@ function programOf(page: string): string {
   return [...imports.values(), ...bodies, '}'.repeat(bodies.length)].join('\n')
 }
 
-/** `installed` is the package's directory, and `folder` is an empty one. */
-export function checkSampleTypes(installed: string, folder: string): void {
-  const read = (path: string): string => readFileSync(join(installed, path), 'utf8')
+/** `installed` is the package's directory, and `folder` is an empty one. `read` returns a page of a manual that has these `guides`. */
+export function checkSampleTypes(
+  installed: string,
+  folder: string,
+  read: (path: string) => string,
+  guides: readonly string[] = presentGuides,
+): void {
   const write = (name: string, text: string): void => writeFileSync(join(folder, name), text)
   function tsc(...args: string[]): void {
     const compiler = join(root, 'node_modules/typescript/bin/tsc')

@@ -6,8 +6,8 @@ import { hour, seedsFor } from '@orbitkv/base'
 import { type Database, structured, utf8 } from 'orbitkv'
 import { temporaryFolder } from '../support/files.ts'
 import { startServer } from '../support/orbit.ts'
-import { programOf, type Step } from '../upgrade/stores/generate.ts'
-import { Interpreter } from '../upgrade/stores/interpret.ts'
+import { programOf, type Step } from './generate.ts'
+import { Interpreter } from './interpret.ts'
 import { connectTo, openPlace } from './places.ts'
 
 const seeds = seedsFor('strict programs', { kept: [], fresh: 4 })

@@ -1,5 +1,5 @@
 /**
- * The declarations that the public entry points reach, one fact a line, so that a compatible change only adds lines:
+ * The declarations that the public entry points reach, one fact a line:
  *
  *   orbitkv open(0): string          a parameter of an exported function
  *   orbitkv open(): Promise<Store>   its result
@@ -23,34 +23,12 @@ import {
   type Symbol as TypeSymbol,
 } from 'typescript/unstable/sync'
 
-/** Who makes the value at a path: a program makes what it passes in, and the library makes the rest. */
-type Maker = 'program' | 'library'
-
 export interface Declaration {
   readonly path: string
   readonly type: string
-  readonly maker: Maker
 }
 
 export const lineOf = ({ path, type }: Declaration): string => `${path}: ${type}`
-
-/** Describes each way in which `present` can break a program that compiled against the `released` lines. */
-export function breaksOf(released: readonly string[], present: readonly Declaration[]): string[] {
-  const lines = new Set(present.map(lineOf))
-  const known = new Set(released)
-  const paths = new Set(released.map((line) => line.slice(0, line.indexOf(': '))))
-  const breaks = released.filter((line) => !lines.has(line)).map((line) => `removed ${line}`)
-  for (const declaration of present) {
-    const { path, type, maker } = declaration
-    if (known.has(lineOf(declaration))) continue
-    const isNewlyEmpty = maker === 'library' && paths.has(path) && (type === 'undefined' || type === 'null')
-    if (isNewlyEmpty) breaks.push(`widened ${path}: ${type}`)
-    const owner = /^(.+)(\.[^.(){}]+|\(\d+\))$/.exec(path)?.[1]
-    const isNew = owner !== undefined && paths.has(owner) && !paths.has(path)
-    if (maker === 'program' && isNew && !lines.has(`${path}: undefined`)) breaks.push(`required ${path}`)
-  }
-  return [...new Set(breaks)].sort()
-}
 
 /** The source file of each entry point of the installed package. */
 export function entryPoints(checkout: string): Map<string, string> {
@@ -116,7 +94,7 @@ class Walk {
   readonly #visited = new Set<TypeSymbol>()
   /** The types whose members are being described. An unnamed type can contain itself. */
   readonly #open = new Set<Type>()
-  readonly #waiting: Record<Maker, TypeSymbol[]> = { library: [], program: [] }
+  readonly #waiting: TypeSymbol[] = []
 
   constructor(project: Project) {
     this.#project = project
@@ -125,45 +103,39 @@ class Walk {
 
   from(entries: ReadonlyMap<string, string>): Declaration[] {
     const checker = this.#checker
-    const types: TypeSymbol[] = []
     for (const [entry, file] of entries) {
       for (const [name, symbol] of exportsOf(this.#project, file)) {
         const path = `${entry} ${name}`
-        if (symbol.flags & SymbolFlags.Value) this.#describe(path, checker.getTypeOfSymbol(symbol)!, 'library')
+        if (symbol.flags & SymbolFlags.Value) this.#describe(path, checker.getTypeOfSymbol(symbol)!)
         if (!(symbol.flags & SymbolFlags.Type)) continue
-        this.#add(path, 'a type', 'library')
-        types.push(symbol)
+        this.#add(path, 'a type')
+        this.#waiting.push(symbol)
       }
     }
-    // A type that the library makes anywhere counts as the library's, even if a program can pass it back.
-    for (const { library, program } = this.#waiting; library.length + program.length + types.length > 0; ) {
-      if (library.length > 0) this.#visit(library.shift()!, 'library')
-      else if (program.length > 0) this.#visit(program.shift()!, 'program')
-      else this.#visit(types.shift()!, 'library')
-    }
+    for (const symbol of this.#waiting) this.#visit(symbol)
     return [...this.#found.values()]
   }
 
-  #visit(symbol: TypeSymbol, maker: Maker): void {
+  #visit(symbol: TypeSymbol): void {
     if (this.#visited.has(symbol)) return
     this.#visited.add(symbol)
     const type = this.#checker.getDeclaredTypeOfSymbol(symbol)
     const parameters = type.isClassOrInterface() ? type.getLocalTypeParameters() : type.getAliasTypeArguments()
     this.#describeConstraints(symbol.name, parameters)
-    this.#describe(symbol.name, type, maker, symbol)
+    this.#describe(symbol.name, type, symbol)
   }
 
   /** A named type is described by its name, unless it is the one that is being `defined`. */
-  #describe(path: string, type: Type, maker: Maker, defined?: TypeSymbol): void {
+  #describe(path: string, type: Type, defined?: TypeSymbol): void {
     const name = this.#nameOf(type)
     if (name === undefined || name === defined) {
       if (type.isUnionType() || type.isIntersectionType()) {
-        for (const part of type.getTypes()) this.#describe(path + this.#tagOf(part), part, maker)
+        for (const part of type.getTypes()) this.#describe(path + this.#tagOf(part), part)
         return
       }
       const isPlain = type.isObjectType() && !(type.objectFlags & (ObjectFlags.Mapped | ObjectFlags.Reference))
       if (isPlain || (type.isClassOrInterface() && name !== undefined)) {
-        this.#describeMembers(path, type, maker)
+        this.#describeMembers(path, type)
         return
       }
     }
@@ -172,28 +144,27 @@ class Walk {
     const text = this.#checker.typeToString(type, undefined, flags).replace(/import\(".*?"\)\./g, '')
     // The text of a type such as `Partial<{ ... }>` would change with each new member.
     if (text.includes('{') && type.isObjectType() && this.#checker.getPropertiesOfType(type).some(isOurs)) {
-      this.#describeMembers(path, type, maker)
+      this.#describeMembers(path, type)
       return
     }
-    this.#add(path, text, maker)
-    this.#reach(path, type, maker, isDefinition)
+    this.#add(path, text)
+    this.#reach(path, type, isDefinition)
   }
 
-  #describeMembers(path: string, type: Type, maker: Maker): void {
+  #describeMembers(path: string, type: Type): void {
     const checker = this.#checker
-    this.#add(path, 'an object or function', maker)
+    this.#add(path, 'an object or function')
     if (this.#open.has(type)) return
     this.#open.add(type)
     for (const [name, member] of membersOf(checker, type))
-      this.#describe(`${path}.${name}`, checker.getTypeOfSymbol(member)!, maker)
-    for (const { valueType } of checker.getIndexInfosOfType(type)) this.#describe(`${path}[]`, valueType, maker)
-    const caller = maker === 'library' ? 'program' : 'library'
+      this.#describe(`${path}.${name}`, checker.getTypeOfSymbol(member)!)
+    for (const { valueType } of checker.getIndexInfosOfType(type)) this.#describe(`${path}[]`, valueType)
     const kinds = [SignatureKind.Call, SignatureKind.Construct]
     for (const signature of kinds.flatMap((kind) => checker.getSignaturesOfType(type, kind))) {
       this.#describeConstraints(path, signature.getTypeParameters())
       for (const [index, parameter] of signature.getParameters().entries())
-        this.#describe(`${path}(${index})`, checker.getTypeOfSymbol(parameter)!, caller)
-      this.#describe(`${path}()`, checker.getReturnTypeOfSignature(signature)!, maker)
+        this.#describe(`${path}(${index})`, checker.getTypeOfSymbol(parameter)!)
+      this.#describe(`${path}()`, checker.getReturnTypeOfSignature(signature)!)
     }
     this.#open.delete(type)
   }
@@ -201,24 +172,24 @@ class Walk {
   #describeConstraints(path: string, parameters: readonly Type[]): void {
     for (const [index, parameter] of parameters.entries()) {
       const constraint = this.#checker.getConstraintOfTypeParameter(parameter)
-      if (constraint === undefined) this.#add(`${path}<${index}>`, 'unknown', 'program')
-      else this.#describe(`${path}<${index}>`, constraint, 'program')
+      if (constraint === undefined) this.#add(`${path}<${index}>`, 'unknown')
+      else this.#describe(`${path}<${index}>`, constraint)
     }
   }
 
   /** Finds the named types inside one that was recorded as text. */
-  #reach(path: string, type: Type, maker: Maker, isDefinition = false): void {
+  #reach(path: string, type: Type, isDefinition = false): void {
     const name = this.#nameOf(type)
-    if (name !== undefined && isOurs(name)) this.#waiting[maker].push(name)
+    if (name !== undefined && isOurs(name)) this.#waiting.push(name)
     let parts = isDefinition ? [] : type.getAliasTypeArguments()
     if (type.isTypeReference()) parts = [...parts, ...this.#checker.getTypeArguments(type)]
     else if (name === undefined || isDefinition) {
       if (type.isConditionalType()) parts = [type.getExtendsType(), type.getTrueType(), type.getFalseType()]
       else if (type.isIndexedAccessType()) parts = [type.getObjectType()]
       else if (type.isUnionType() || type.isIntersectionType()) parts = type.getTypes()
-      else if (type.isObjectType() && !isDefinition) this.#describeMembers(`${path}<>`, type, maker)
+      else if (type.isObjectType() && !isDefinition) this.#describeMembers(`${path}<>`, type)
     }
-    for (const part of parts) this.#reach(path, part, maker)
+    for (const part of parts) this.#reach(path, part)
   }
 
   #nameOf(type: Type): TypeSymbol | undefined {
@@ -235,8 +206,8 @@ class Walk {
     return tag === undefined ? '' : `{${this.#checker.typeToString(tag)}}`
   }
 
-  #add(path: string, type: string, maker: Maker): void {
-    const declaration = { path, type, maker }
+  #add(path: string, type: string): void {
+    const declaration = { path, type }
     this.#found.set(lineOf(declaration), declaration)
   }
 }

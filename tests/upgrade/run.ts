@@ -1,6 +1,5 @@
-/** `npm run test:upgrade [-- COMMIT or CHECKOUT]`: the programs and the stored data of a release work with this code. */
+/** `npm run test:upgrade [-- COMMIT or CHECKOUT]`: the stored data of a release, and the last release's manual, work with this code. */
 
-// One after the other: a test that is declared while behaviour.ts runs the release's tests would join that inner run.
 await import('./stored-data.ts')
-await import('./compare.ts')
-await import('./behaviour.ts')
+await import('./runs.ts')
+await import('./manual/programs.ts')

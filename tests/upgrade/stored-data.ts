@@ -1,4 +1,4 @@
-/** Part of `npm run test:upgrade`: what the last release stored and served goes on with this code, and a store can return. */
+/** Part of `npm run test:upgrade`: what the last release stored and served goes on with this code. */
 
 import assert from 'node:assert/strict'
 import { cpSync } from 'node:fs'
@@ -9,7 +9,6 @@ import { Random } from '@orbitkv/base'
 import { clusterVersionMax } from '@orbitkv/routing'
 import { Redis } from 'ioredis'
 import * as library from 'orbitkv'
-import * as actorLibrary from 'orbitkv/actors'
 import * as client from 'orbitkv/client'
 import * as records from 'orbitkv/records'
 import { Workload as ActorWorkload } from '../actors/workload.ts'
@@ -20,10 +19,9 @@ import { root, temporaryFolder } from '../support/files.ts'
 import { orbitOk, type Server, startServer } from '../support/orbit.ts'
 import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
-import { lastRelease } from './checkouts.ts'
 import { declareKeyspaces, fillRedis, readRedis } from './contents.ts'
 import { Installation } from './installation.ts'
-import { release, releaseName } from './release.ts'
+import { release } from './release.ts'
 import { etcdCall, Workload } from './workload.ts'
 
 const released = {
@@ -91,73 +89,6 @@ for (const backend of backends) {
     assert.equal(upgraded.store.get('leased'), undefined)
     assert.deepEqual((await upgraded.store.verify()).faults, [])
     await upgraded.store.close()
-  })
-}
-
-// The manual says that a store which uses no new option can return to the last release, but not to an earlier one.
-for (const backend of releaseName === lastRelease ? backends : []) {
-  test(`${backend}: the release opens a killed server's store, and restores its backups`, async (context) => {
-    const installation = install(context)
-    const { options, backups, workload, serve, work } = serverOf(installation, backend)
-    installation.install(root)
-    await serve(installation.data, (_, db) => work(db))
-    await orbitOk(['compact', '--data', installation.data], options)
-    await orbitOk(['backup', '--data', installation.data, '--to', backups], options)
-    const stored = await serve(installation.data, async (server, db) => {
-      await work(db)
-      await fillRedisAndEtcd(server)
-      return redisAndEtcdOf(server)
-    })
-    // The backup opens the store, so the release gets a copy that nothing has opened since the kill.
-    const killed = join(installation.path, 'killed')
-    cpSync(installation.data, killed, { recursive: true })
-    await orbitOk(['backup', '--data', installation.data, '--to', backups], options)
-
-    installation.install(release)
-    const restored = join(installation.path, 'restored')
-    await orbitOk(['backup', 'verify', '--to', backups], options)
-    await orbitOk(['restore', '--from', backups, '--data', restored], options)
-    await serve(restored, async (server, db) => {
-      assert.deepEqual(await redisAndEtcdOf(server), stored)
-      await workload.check(db)
-    })
-    await serve(killed, async (server, db) => {
-      assert.deepEqual(await redisAndEtcdOf(server), stored)
-      await workload.check(db)
-      await work(db)
-    })
-    await orbitOk(['verify', '--data', killed], options)
-  })
-
-  test(`${backend}: the release reads an embedded store's indexes and tables`, async (context) => {
-    const { path } = temporaryFolder(context)
-    const current = await openEmbedded({ library, records }, path, backend)
-    for (let id = 0; id < 100; id++) {
-      await current.users.put(`user-${id % 40}`, { email: `${id}@example.org`, city: ['nl', `city-${id % 7}`] })
-      await current.records.transact(({ stock }) => stock.insert({ id, count: id * 2 }))
-    }
-    const stored = current.read()
-    await current.store.close()
-
-    const returned = await openEmbedded(released, path, backend)
-    assert.deepEqual(returned.read(), stored)
-    assert.deepEqual((await returned.store.verify()).faults, [])
-    await returned.store.close()
-  })
-
-  test(`${backend}: the release continues a run without repeating its finished step`, async (context) => {
-    const { path } = temporaryFolder(context)
-    const steps: string[] = []
-    const before = await openJobs(actorLibrary, path, backend, steps)
-    await before.job.begin()
-    await eventually(() => before.job.isWaiting())
-    await before.close()
-
-    const after = await openJobs(await import(join(release, 'apps/orbitkv/src/actors.ts')), path, backend, steps)
-    await after.job.approve()
-    await eventually(() => steps.includes('ship'))
-    await after.close()
-    assert.deepEqual(steps, ['pay', 'ship'])
   })
 }
 
@@ -355,26 +286,4 @@ async function openEmbedded(version: Omit<typeof released, 'client'>, path: stri
     leased: store.get('leased'),
   })
   return { store, users, records: tables, read }
-}
-
-/** An actor whose run takes a step, waits for a signal and takes another. Each step adds its name to `steps`. */
-async function openJobs(version: typeof actorLibrary, path: string, backend: library.Backend, steps: string[]) {
-  const Job = version.defineActor({
-    name: 'job',
-    strict: true,
-    state: () => ({ isWaiting: false }),
-    methods: {
-      begin: (ctx) => void ctx.start('work'),
-      isWaiting: (ctx) => ctx.state.isWaiting,
-      approve: (ctx) => ctx.notify('work', 'approval'),
-      async work(ctx) {
-        await ctx.step('pay', () => steps.push('pay'))
-        ctx.state.isWaiting = true
-        await ctx.waitFor('approval')
-        await ctx.step('ship', () => steps.push('ship'))
-      },
-    },
-  })
-  const actors = await version.openActors(path, { actors: [Job], store: { backend } })
-  return { job: actors.get(Job, '1'), close: () => actors.close() }
 }

@@ -1,62 +1,45 @@
 /**
- * What programs can depend on, one name a line. `fixtures/released` holds the lists of the releases:
- *
- *   names.txt              commands, flags, settings, error codes and routes
- *   declarations.txt       what the entry points of the `orbitkv` package reach; see declarations.ts
- *   workspace-exports.txt  what the private packages once exported. These names stay, and the list takes no new ones.
+ * The names that the manual shows: commands, flags, settings, error codes, routes and exports. `fixtures/released/names.txt` lists
+ * those of the last release.
  *
  * To record a new release, run on its commit: `node tools/run.mjs tests/upgrade/surface.ts`
  */
 
 import { globSync, readFileSync, writeFileSync } from 'node:fs'
-import { dirname, join, posix } from 'node:path'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type * as node from '@orbitkv/node'
 import { textsOf } from '../cli/redis-contents.ts'
 import { RawClient } from '../redis/resp.ts'
 import { root } from '../support/files.ts'
 import { startServer } from '../support/orbit.ts'
-import { declarationsOf, lineOf } from './declarations.ts'
+import { entryPoints, exportsOf, withProject } from './declarations.ts'
 import { Installation } from './installation.ts'
 
-type List = 'names' | 'declarations' | 'workspace-exports'
+const listPath = join(root, 'fixtures/released/names.txt')
 
-const pathOf = (list: List): string => join(root, 'fixtures/released', `${list}.txt`)
-
-export function released(list: List): string[] {
-  return readFileSync(pathOf(list), 'utf8').trimEnd().split('\n')
+export function releasedNames(): string[] {
+  return readFileSync(listPath, 'utf8').trimEnd().split('\n')
 }
 
 export async function namesOf(checkout: string): Promise<string[]> {
-  return [...errorCodes(checkout), ...(await commandLine(checkout)), ...(await routes(checkout))]
+  return [...errorCodes(checkout), ...exported(checkout), ...(await commandLine(checkout)), ...(await routes(checkout))]
 }
 
-export function packageExports(checkout: string): string[] {
-  return globSync('{foundation,storage,cluster,products,serve,apps}/*/package.json', { cwd: checkout }).flatMap(
-    (path) => {
-      const { name, exports = {} } = JSON.parse(readFileSync(join(checkout, path), 'utf8'))
-      return Object.entries<{ 'orbit-source'?: string }>(exports).flatMap(([subpath, { 'orbit-source': source }]) => {
-        const entry = posix.join(name, subpath)
-        const names = source === undefined ? [] : exportsOf(checkout, join(checkout, dirname(path), source))
-        return [`entry ${entry}`, ...names.map((exported) => `export ${entry} ${exported}`)]
-      })
-    },
+function exported(checkout: string): string[] {
+  const entries = entryPoints(checkout)
+  return withProject(checkout, entries, (project) =>
+    [...entries].flatMap(([entry, file]) => exportsOf(project, file).map(([name]) => `export ${entry} ${name}`)),
   )
 }
 
-/** Read from the source, since types do not exist at run time. The compiler checks that re-exported names exist. */
-function exportsOf(checkout: string, file: string): string[] {
-  const text = readFileSync(file, 'utf8').replace(/\/\*[\s\S]*?\*\//g, '')
-  const declared = /^export (?:abstract |async |declare )*(?:class|const|function\*?|interface|let|type|\* as) (\w+)/gm
-  const listed = matches(text, /^export (?:type )?\{([^}]*)\}/gm).flatMap((list) => matches(list, /(\w+)\s*(?:,|$)/g))
-  const forwarded = matches(text, /^export (?:type )?\* from '(.*)'/gm).flatMap((from) => {
-    if (from.startsWith('.')) return exportsOf(checkout, join(dirname(file), from))
-    const [scope, name, subpath] = from.split('/')
-    const folder = join(checkout, 'node_modules', scope, name)
-    const { exports } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'))
-    return exportsOf(checkout, join(folder, exports[subpath ? `./${subpath}` : '.']['orbit-source']))
-  })
-  return [...matches(text, declared), ...listed, ...forwarded]
+/** The words in the code of the guides and examples. The generated pages of the API are no guides. */
+function shownWords(checkout: string): Set<string> {
+  const read = (pattern: string): string[] =>
+    globSync(pattern, { cwd: checkout }).map((path) => readFileSync(join(checkout, path), 'utf8'))
+  const pages = read('{README.md,docs/*.md,docs/{operating,tutorials}/*.md}')
+  const code = [...pages.flatMap((page) => matches(page, /(```.*?```|`.*?`)/gs)), ...read('examples/**/*.{ts,tsx}')]
+  return new Set(code.flatMap((text) => matches(text, /(\w+)/g)))
 }
 
 /** A tidy rule keeps this page equal to the error tables. */
@@ -112,8 +95,7 @@ function matches(text: string, pattern: RegExp): string[] {
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   const checkout = process.argv[2] ?? root
-  const write = (list: List, lines: string[]) =>
-    writeFileSync(pathOf(list), `${[...new Set(lines)].sort().join('\n')}\n`)
-  write('names', [...released('names'), ...(await namesOf(checkout))])
-  write('declarations', declarationsOf(checkout).map(lineOf))
+  const shown = shownWords(checkout)
+  const names = (await namesOf(checkout)).filter((line) => !line.startsWith('export') || shown.has(line.split(' ')[2]))
+  writeFileSync(listPath, `${[...new Set(names)].sort().join('\n')}\n`)
 }

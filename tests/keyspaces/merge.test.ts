@@ -8,7 +8,7 @@ import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { jsonOf, open, type Store, utf8 } from 'orbitkv'
-import { temporaryFolder } from '../../support/files.ts'
+import { temporaryFolder } from '../support/files.ts'
 
 const notesOf = (store: Store) => store.keyspace('notes', { key: utf8, value: jsonOf<string>() })
 

@@ -4,8 +4,8 @@ import assert from 'node:assert/strict'
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { temporaryFolder } from '../../support/files.ts'
-import { orbit, orbitOk, preferThisProcess, startServer } from '../../support/orbit.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { orbit, orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
 
 preferThisProcess()
 

@@ -5,8 +5,8 @@ import { test } from 'node:test'
 import { hour, MiB } from '@orbitkv/base'
 import { realClock } from '@orbitkv/runtime'
 import { open } from 'orbitkv'
-import { temporaryFolder } from '../../support/files.ts'
-import { orbitOk } from '../../support/orbit.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { orbitOk } from '../support/orbit.ts'
 
 test("a command keeps the history of the store's program", async (t) => {
   const folder = temporaryFolder(t).path

@@ -5,8 +5,8 @@ import { type TestContext, test } from 'node:test'
 import { realClock } from '@orbitkv/runtime'
 import { asDatabase, open, utf8 } from 'orbitkv'
 import { type ClientDatabase, connect } from 'orbitkv/client'
-import { temporaryFolder } from '../../support/files.ts'
-import { eventually } from '../../support/wait.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { eventually } from '../support/wait.ts'
 
 const by = (value: string): string => value
 const definitionOf = (...names: string[]) => ({

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { open, utf8 } from 'orbitkv'
-import { temporaryFolder } from '../../support/files.ts'
+import { temporaryFolder } from '../support/files.ts'
 
 test('an index that was built with another function causes a warning', async (t) => {
   const { path } = temporaryFolder(t)

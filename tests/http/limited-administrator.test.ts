@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { connect } from 'orbitkv/client'
-import { temporaryFolder } from '../../support/files.ts'
-import { startServer } from '../../support/orbit.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { startServer } from '../support/orbit.ts'
 
 test('a rate limit does not lock an administrator out', async (t) => {
   const password = 'admin-password'

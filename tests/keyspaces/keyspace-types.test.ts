@@ -14,7 +14,7 @@ import {
   utf8,
 } from 'orbitkv'
 import type { ClientKeyspace } from 'orbitkv/client'
-import { temporaryFolder } from '../../support/files.ts'
+import { temporaryFolder } from '../support/files.ts'
 
 type Reads = 'get' | 'getAsync' | 'getMany' | 'has' | 'range' | 'rangeAsync' | 'index'
 type Writes = 'put' | 'delete' | 'batch' | 'merge' | 'increment' | 'clear' | 'dropIndex'

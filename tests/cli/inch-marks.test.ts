@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { runInProcess } from '@orbitkv/node/in-process'
-import { temporaryFolder } from '../../support/files.ts'
+import { temporaryFolder } from '../support/files.ts'
 
 test('a quote inside an unquoted field is imported as text', async (t) => {
   const folder = temporaryFolder(t).path

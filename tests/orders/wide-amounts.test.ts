@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { clickHouseArchive, type Order } from 'orbitkv/orders'
-import { noClickHouse, prepareClickHouse } from '../../orders/clickhouse.ts'
+import { noClickHouse, prepareClickHouse } from './clickhouse.ts'
 
 test('an amount of over 20 digits is archived exactly, or refused', { skip: noClickHouse }, async (t) => {
   const { url, query, start } = await prepareClickHouse(t)

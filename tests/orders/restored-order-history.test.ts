@@ -5,7 +5,7 @@ import { readdirSync, rmSync } from 'node:fs'
 import { test } from 'node:test'
 import { open, restore } from 'orbitkv'
 import { openOrders, parquetArchive } from 'orbitkv/orders'
-import { temporaryFolder } from '../../support/files.ts'
+import { temporaryFolder } from '../support/files.ts'
 
 const customer = { instrument: 'ACME', user: 'ann' }
 const instruments = { ACME: { tick: '1', lot: '1' } }

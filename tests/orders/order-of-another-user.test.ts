@@ -1,14 +1,14 @@
-/** A gateway names its own order by both ids. orders.proto makes the caller the default user. */
+/** An operator's gateway names a customer's order by both ids. orders.proto asks only that both match. */
 
 import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { connectOrders } from 'orbitkv/orders'
-import { temporaryFolder } from '../../support/files.ts'
-import { startServer } from '../../support/orbit.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { startServer } from '../support/orbit.ts'
 
-test("the caller's order is read and cancelled by both of its ids", async (t) => {
+test("a customer's order is read and cancelled by both of its ids", async (t) => {
   const folder = temporaryFolder(t).path
   writeFileSync(join(folder, 'orders.toml'), '[instruments.ACME]\ntick = "1"\nlot = "1"\n')
   const server = await startServer(['--orders=orders.toml', '--orders-port=0', '--data=data'], { folder })
@@ -17,8 +17,8 @@ test("the caller's order is read and cancelled by both of its ids", async (t) =>
   t.after(() => orders.close())
   const account = { instrument: 'ACME' } as { instrument: string; user: string }
   const terms = { ...account, side: 'buy', price: '5', quantity: '1' } as const
-  const { id } = await orders.place({ ...terms, clientOrderId: 'a' })
+  const { id } = await orders.place({ ...terms, user: 'ann', clientOrderId: 'a' })
   const both = { ...account, id, clientOrderId: 'a' }
-  assert.equal((await orders.get(both))?.state, 'open')
+  assert.equal((await orders.get(both))?.state, 'open', 'the open order is called missing')
   assert.equal((await orders.cancel(both)).state, 'cancelled')
 })

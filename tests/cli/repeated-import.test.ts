@@ -5,8 +5,8 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { runInProcess } from '@orbitkv/node/in-process'
-import { skip, startProxy, startSource } from '../../cli/redis-servers.ts'
-import { temporaryFolder } from '../../support/files.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { skip, startProxy, startSource } from './redis-servers.ts'
 
 test('a second pass copies what a busy Redis has changed', { skip }, async (t) => {
   const folder = temporaryFolder(t).path

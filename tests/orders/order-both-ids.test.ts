@@ -1,14 +1,14 @@
-/** A JavaScript program trades for one account on a server without a password. orders.proto makes the caller the default user. */
+/** A gateway names its own order by both ids. orders.proto makes the caller the default user. */
 
 import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { connectOrders } from 'orbitkv/orders'
-import { temporaryFolder } from '../../support/files.ts'
-import { startServer } from '../../support/orbit.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { startServer } from '../support/orbit.ts'
 
-test("a client that names no user places and lists the caller's orders", async (t) => {
+test("the caller's order is read and cancelled by both of its ids", async (t) => {
   const folder = temporaryFolder(t).path
   writeFileSync(join(folder, 'orders.toml'), '[instruments.ACME]\ntick = "1"\nlot = "1"\n')
   const server = await startServer(['--orders=orders.toml', '--orders-port=0', '--data=data'], { folder })
@@ -18,16 +18,7 @@ test("a client that names no user places and lists the caller's orders", async (
   const account = { instrument: 'ACME' } as { instrument: string; user: string }
   const terms = { ...account, side: 'buy', price: '5', quantity: '1' } as const
   const { id } = await orders.place({ ...terms, clientOrderId: 'a' })
-  await orders.execute([{ type: 'place', ...terms, clientOrderId: 'b' }])
-  await orders.cancel({ ...account, id })
-  const lists = [
-    await orders.active(account),
-    (await orders.listOpen(account)).orders,
-    (await orders.listFinished(account)).orders,
-    (await orders.orderHistory(account)).orders,
-  ]
-  assert.deepEqual(
-    lists.flat().map(({ user, clientOrderId }) => `${user} ${clientOrderId}`),
-    ['default b', 'default b', 'default a', 'default a'],
-  )
+  const both = { ...account, id, clientOrderId: 'a' }
+  assert.equal((await orders.get(both))?.state, 'open')
+  assert.equal((await orders.cancel(both)).state, 'cancelled')
 })

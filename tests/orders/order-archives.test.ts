@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { open } from 'orbitkv'
 import { type Archive, type ArchiveBatch, openOrders, parquetArchive } from 'orbitkv/orders'
-import { temporaryFolder } from '../../support/files.ts'
+import { temporaryFolder } from '../support/files.ts'
 
 const instrument = 'ACME'
 const options = { instruments: { [instrument]: { tick: '1', lot: '1' } }, archiveIntervalMs: 3_600_000 }

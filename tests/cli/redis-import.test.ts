@@ -7,12 +7,12 @@ import { closeSync, openSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { runInProcess } from '@orbitkv/node/in-process'
-import { textOf } from '../../cli/redis-contents.ts'
-import { skip, startProxy, startSource, startTarget } from '../../cli/redis-servers.ts'
-import { temporaryFolder } from '../../support/files.ts'
-import { launcher } from '../../support/orbit.ts'
-import { cleanEnvironment, nodeFlags } from '../../support/process.ts'
-import { eventually } from '../../support/wait.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { launcher } from '../support/orbit.ts'
+import { cleanEnvironment, nodeFlags } from '../support/process.ts'
+import { eventually } from '../support/wait.ts'
+import { textOf } from './redis-contents.ts'
+import { skip, startProxy, startSource, startTarget } from './redis-servers.ts'
 
 test('?db= selects no database, in the source or in --url', { skip }, async (t) => {
   const folder = temporaryFolder(t).path
