@@ -25,7 +25,16 @@ export const clusterVersions = {
   seventh: 7,
   /** The formats and peer messages that docs/formats/cluster-v1.md lists for version 8. */
   eighth: 8,
+  /** A shard refuses a late copy of a write that it can no longer recognize. */
+  lateCopies: 9,
+  /** The coordinator holds the one list of users. */
+  storedUsers: 9,
+  /** A run that cannot be replayed is held instead of ended. */
+  heldRuns: 9,
 } as const
 
+/** The version of the last release, which is the oldest whose nodes can run beside this one. */
+export const clusterVersionMin: number = 8
+
 /** The newest version that this release knows. A standalone server is always at it. */
-export const clusterVersionMax: number = clusterVersions.eighth
+export const clusterVersionMax: number = 9
