@@ -3,7 +3,7 @@
  * defined.
  */
 
-import { clusterVersions, type Router } from '@orbitkv/routing'
+import type { Router } from '@orbitkv/routing'
 import { actorErrors } from './api/errors.ts'
 import { checkId, checkInteger, typeNameOf } from './api/reference.ts'
 import { runStatuses } from './api/run-finder.ts'
@@ -54,7 +54,7 @@ export async function listDeadLetters(router: Router, filter: DeadLetterFilter =
     after: checkCursor(cursor),
     limit: checkInteger(limit, 'limit', 1, pageItemsMax),
   } as const
-  const pages = await onEveryShard(router, 'listing dead letters', (call) => call<LettersReply>(request))
+  const pages = await onEveryShard(router, (call) => call<LettersReply>(request))
   const { items, ...rest } = mergePages<DeadLetterList['letters'][number]>(pages, limit)
   return { letters: items, ...rest }
 }
@@ -83,8 +83,7 @@ function searchRuns(router: Router, filter: RunFilter, limit: number, after: str
     throw actorErrors.bad_argument({ name: 'status', expected: `one of ${runStatuses.join(', ')}` })
   }
   if (olderThan !== undefined) checkInteger(olderThan, 'olderThan', 0, Number.MAX_SAFE_INTEGER)
-  if (router.clusterVersion < clusterVersions.fifth) throw actorErrors.not_upgraded({ what: 'finding runs' })
-  return onEveryShard(router, 'finding runs', async (call) => {
+  return onEveryShard(router, async (call) => {
     for (;;) {
       const reply = await call<RunsReply>({ kind: 'runs', type, status, olderThan, limit, after })
       if (!reply.isIndexing) return reply
@@ -130,7 +129,7 @@ export function dropDeadLetter(router: Router, actor: ActorName, letter: string)
 
 /** Lists the types that have stored actors, sorted by name. This includes types that are no longer defined. */
 export async function storedTypes(router: Router): Promise<{ name: string; actors: number }[]> {
-  const replies = await onEveryShard(router, 'counting actors', (call) => call<CensusReply>({ kind: 'census' }))
+  const replies = await onEveryShard(router, (call) => call<CensusReply>({ kind: 'census' }))
   const counts = new Map<string, number>()
   for (const [name, actors] of replies.flat()) counts.set(name, (counts.get(name) ?? 0) + actors)
   return Array.from(counts, ([name, actors]) => ({ name, actors })).sort((a, b) => (a.name < b.name ? -1 : 1))
@@ -143,7 +142,7 @@ export async function storedTypes(router: Router): Promise<{ name: string; actor
 export async function purgeType(router: Router, name: string): Promise<{ actors: number; messages: number }> {
   const type = typeNameOf(name)
   const totals = { actors: 0, messages: 0 }
-  await onEveryShard(router, 'purging a type', async (call) => {
+  await onEveryShard(router, async (call) => {
     let cursor: string | undefined
     do {
       const step = await call<PurgeReply>({ kind: 'purge', type, cursor })
@@ -159,16 +158,10 @@ async function settle(router: Router, kind: SettleRequest['kind'], actor: ActorN
   if (typeof letter !== 'string' || !/^\d{1,15}$/.test(letter)) {
     throw actorErrors.bad_argument({ name: 'letter', expected: 'the id of a dead letter' })
   }
-  assertUpgraded(router, 'repairing a dead letter')
   return callActor(router, { kind, type: typeNameOf(actor.type), id: checkId(actor.id), letter }, {})
 }
 
-function onEveryShard<Result>(
-  router: Router,
-  what: string,
-  run: (call: CallShard) => Promise<Result>,
-): Promise<Result[]> {
-  assertUpgraded(router, what)
+function onEveryShard<Result>(router: Router, run: (call: CallShard) => Promise<Result>): Promise<Result[]> {
   return router.withSlotMap((map) => {
     const results = map.shards.map((shard) => {
       // Send the expected slot ranges. A shard that split after this map was read rejects the call, so no actor is
@@ -180,8 +173,4 @@ function onEveryShard<Result>(
     })
     return Promise.all(results)
   })
-}
-
-function assertUpgraded(router: Router, what: string): void {
-  if (router.clusterVersion < clusterVersions.second) throw actorErrors.not_upgraded({ what })
 }

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { decodeValue, defineActor, TerminalError, unpackBytes } from './api/index.ts'
 import { encodeValue } from './api/json.ts'
-import { outcomeOf, take, World } from './world-suite.ts'
+import { take, World } from './world-suite.ts'
 
 const Box = defineActor({
   name: 'box',
@@ -55,14 +55,4 @@ test('bytes pass through every part of an actor, and survive a restart', async (
     [data, data],
   )
   assert.deepEqual((await actors.query(Box, { view: 'stored', args: [data] })).actors[0].value, [{ data }, data])
-})
-
-test('bytes wait until every node can decode them', async (t) => {
-  const { actors, router } = await new World(t).host([Box])
-  router.clusterVersion = 2
-  const box = actors.get(Box, 'a', { timeout: 1000 })
-  assert.deepEqual(
-    await Promise.all([box.echo(data), box.fresh()].map(outcomeOf)),
-    Array(2).fill('actors.not_upgraded'),
-  )
 })

@@ -87,8 +87,6 @@ export interface TurnStart {
   readonly stored: StoredState | undefined
   /** Present if the turn continues a stored run. */
   readonly run?: RunStart | undefined
-  /** Whether a journal must have format 4, because some node of the cluster knows no later one. */
-  readonly isFormat4?: true | undefined
   readonly isShared?: true | undefined
 }
 

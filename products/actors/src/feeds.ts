@@ -39,7 +39,7 @@ export interface Page extends Pick<EventsReply, 'caller' | 'isGuarded' | 'keepsC
   readonly next: Cursor
   /** A map key for `next`: equal cursors have equal keys. */
   readonly nextKey: string
-  /** The time on the leader's clock, or 0 from a node of cluster version 1. */
+  /** The time on the leader's clock. */
   readonly time: number
 }
 
@@ -208,7 +208,7 @@ export class Feed {
 }
 
 export function pageOf(reply: EventsReply): Page {
-  const { after, events, mark, time = 0, caller, isGuarded = false, keepsCallers = false } = reply
+  const { after, events, mark, time, caller, isGuarded = false, keepsCallers = false } = reply
   const next = { after: events.at(-1)?.sequence ?? after, mark }
   return {
     start: String(after),

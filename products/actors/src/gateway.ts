@@ -1,15 +1,7 @@
 /** Implements the public `Actors` API on a router. It checks arguments, calls the shards and merges their replies. */
 
 import { andThen, day, raceAbort, second } from '@orbitkv/base'
-import {
-  type Acknowledgement,
-  type Call,
-  clusterVersions,
-  type Endpoint,
-  type Job,
-  type Router,
-  type SlotMap,
-} from '@orbitkv/routing'
+import type { Acknowledgement, Call, Endpoint, Job, Router, SlotMap } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import {
   countRuns,
@@ -76,7 +68,7 @@ import {
 } from './protocol.ts'
 import type { OutputReply } from './protocol-clients.ts'
 import type { PlainRequest, PlainResponse } from './runner/request.ts'
-import { assertSendable, callActor, hasFormat4, sendCall } from './runtime/environment.ts'
+import { callActor, sendCall } from './runtime/environment.ts'
 import { slotOfActor } from './storage/keys.ts'
 import { type FollowOptions, followEvents, type Steps, Subscription } from './subscription.ts'
 import { checked } from './unknown-options.ts'
@@ -168,8 +160,6 @@ export class ActorGateway implements ActorsWithRuns {
       list: async (options) => listRuns(this.#openRouter(), checked(options, 'a search of runs')),
       count: async (filter) => countRuns(this.#openRouter(), checked(filter, 'a search of runs')),
       find: async (run) => {
-        if (router.clusterVersion < clusterVersions.fifth)
-          return this.runs.get(run).then((info) => info && { ...run, ...info })
         const found = await this.manageRun<FoundRun | undefined>(run, 'find')
         return found && { ...found, result: decodeValue(found.result as string) }
       },
@@ -185,7 +175,6 @@ export class ActorGateway implements ActorsWithRuns {
     given: Extract<RunRequest['action'], string> | { readonly name: string; readonly value?: unknown },
     options: GatewayCallOptions = { idempotencyKey: randomKey() },
   ): Promise<Reply> {
-    if (!hasFormat4({ router: this.#openRouter() })) throw actorErrors.not_upgraded({ what: 'a run' })
     const action =
       typeof given === 'string'
         ? given
@@ -280,7 +269,6 @@ export class ActorGateway implements ActorsWithRuns {
   async query(type: TypeArgument, options: ViewQueryOptions = {}): Promise<QueryPage<never>> {
     const { view, args = [], at, ids } = checked(options, 'actors.query')
     const request = { ...this.#pageRequest('query', type, options), args: encodeArguments(args), time: timeOf(at) }
-    assertSendable(this.#router, request.args)
     if (view !== undefined) this.#code.get(request.type).assertView(String(view))
     const { rows, last } = await this.#page({ ...request, view: view === undefined ? view : String(view) }, ids)
     return { actors: rows.map(([id, text]) => ({ id, value: decodeValue(text) as never })), cursor: last }
@@ -328,10 +316,6 @@ export class ActorGateway implements ActorsWithRuns {
     options: EventsOptions = {},
   ): Steps {
     const actor = this.#hostedActor(type, id)
-    // A node of cluster version 1 would send an event meant for one connection to all of its subscribers.
-    if (options.connection !== undefined && this.#router.clusterVersion < clusterVersions.second) {
-      throw actorErrors.not_upgraded({ what: 'connecting to an actor' })
-    }
     const outputFrom = options.wantsOutput ? (options.outputFrom ?? 'now') : undefined
     const timeoutMs = this.#timeoutMsOf(actor.type)
     const senderWith = (credentials: string | undefined): Sender => this.#senderOf(type, { ...options, credentials })
@@ -411,8 +395,8 @@ export class ActorGateway implements ActorsWithRuns {
       user,
       connection,
       headers,
-      traceparent: this.#router.clusterVersion < clusterVersions.third ? undefined : this.#traceparent?.(),
-      tracestate: this.#router.clusterVersion < clusterVersions.fourth ? undefined : this.#tracestate?.(),
+      traceparent: this.#traceparent?.(),
+      tracestate: this.#tracestate?.(),
     }
   }
 
@@ -462,7 +446,7 @@ export class ActorGateway implements ActorsWithRuns {
   #senderOf(type: TypeArgument, { credentials, user, connection, visitor }: SenderOptions): Sender {
     const id = connection === undefined ? undefined : digest(checkId(connection, 'the secret of a connection'))
     const isRead = visitor !== undefined && this.#code.find(typeNameOf(type))?.hasHook('authenticate')
-    const headers = isRead && this.#router.clusterVersion >= clusterVersions.fifth ? visitor.headersText : undefined
+    const headers = isRead ? visitor.headersText : undefined
     return { credentials: credentialsOf(credentials), user, connection: id, headers }
   }
 
@@ -474,7 +458,7 @@ export class ActorGateway implements ActorsWithRuns {
       throw actorErrors.bad_argument({ name: 'idempotencyKey', expected: `1 to ${idempotencyKeyCharsMax} characters` })
     }
     const retainMs = checkInteger(idempotencyTtl, 'idempotencyTtl', 1, receiptMsMax)
-    return { key, retainMs, isAutomatic, isSecret: isSecretKey && hasFormat4({ router: this.#router }) }
+    return { key, retainMs, isAutomatic, isSecret: isSecretKey }
   }
 
   #timeoutMsOf(type: string): number {

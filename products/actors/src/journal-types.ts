@@ -167,8 +167,6 @@ export interface Checkpoint {
    * shows until it settles. The turn then calls `failStalled`.
    */
   readonly mayStall: boolean
-  /** For format 4: the state before `changes`. */
-  readonly base?: StoredState | undefined
 }
 
 /** The members of a checkpoint that adds nothing to the journal. */

@@ -11,18 +11,17 @@ export interface EventsRequest extends ActorName, Sender {
   readonly waits: boolean
   /** Set if an earlier request has already authenticated the subscribers that this poll serves. */
   readonly isAdmitted?: boolean
-  /** Set if an open subscription is authenticated again: the last result of `authenticate`. An older node admits it anew. */
+  /** Set if an open subscription is authenticated again: the last result of `authenticate`. */
   readonly admittedAs?: string | undefined
   /** Also requests the streamed output after this cursor, which is `now`, `start` or an earlier `mark`. */
   readonly mark?: string | undefined
 }
 
-/** A node of cluster version 1 sends only `after` and `events`. */
 export interface EventsReply {
   /** The position before the first of the events. */
   readonly after: number
   readonly events: StoredEvent[]
-  readonly time?: number
+  readonly time: number
   /** `eventsBefore` is the number of this reply's events that precede the chunk. */
   readonly output?: (OutputChunk & { readonly eventsBefore: number })[] | undefined
   readonly mark?: string | undefined
@@ -61,7 +60,7 @@ export interface OutputChunk {
   /** Starts at 0 in each attempt of the call. */
   readonly index: number
   readonly text: string
-  /** These are absent from a node of an older release. `mark` is the cursor after the chunk. */
+  /** `mark` is the cursor after the chunk. */
   readonly attempt?: string | undefined
   readonly step?: string | undefined
   readonly mark?: string | undefined

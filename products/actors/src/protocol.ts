@@ -22,17 +22,17 @@ export interface Idempotency {
   readonly isAutomatic?: boolean | undefined
   /**
    * Whether the key is random, and known only to the client library that generated it. Presenting it then proves that a
-   * retry or cancellation is from the same caller, whatever its credentials have become. Only at cluster version 4.
+   * retry or cancellation is from the same caller, whatever its credentials have become.
    */
   readonly isSecret?: boolean | undefined
   /**
    * Counts the failures of the calling run, if this call came last before the latest. A reply from an earlier round is not reused if
-   * the call changed nothing. Only at cluster version 5.
+   * the call changed nothing.
    */
   readonly round?: number | undefined
   /**
    * The key under which an interrupted attempt may have made this call, before its method had become a run. If the callee knows that
-   * key, the call is a repetition. An older node ignores it.
+   * key, the call is a repetition.
    */
   readonly formerKey?: string | undefined
 }
@@ -42,9 +42,9 @@ export interface Sender {
   readonly credentials?: string | undefined
   readonly user?: string | undefined
   readonly connection?: string | undefined
-  /** The headers of its HTTP request or WebSocket handshake, as JSON text. Only at cluster version 5. */
+  /** The headers of its HTTP request or WebSocket handshake, as JSON text. */
   readonly headers?: string | undefined
-  /** The caller of the stream that this one resumes. An older node ignores it. */
+  /** The caller of the stream that this one resumes. */
   readonly resumedAs?: string | undefined
 }
 
@@ -54,15 +54,15 @@ export interface CallRequest extends ActorName, Sender {
   readonly method: string
   readonly args: string
   readonly idempotency?: Idempotency | undefined
-  /** The idempotency key of the caller's previous call, which must run first. Older nodes ignore it. */
+  /** The idempotency key of the caller's previous call, which must run first. */
   readonly after?: string | undefined
   /** Identifies the call's streamed output. */
   readonly streamId?: string | undefined
   /** Present for a nested call. */
   readonly origin?: Origin
-  /** The W3C trace context of the caller's span, if the call is traced. Only at cluster version 3. */
+  /** The W3C trace context of the caller's span, if the call is traced. */
   readonly traceparent?: string | undefined
-  /** The W3C `tracestate` that came with it, of at most 512 characters. Only at cluster version 4. */
+  /** The W3C `tracestate` that came with it, of at most 512 characters. */
   readonly tracestate?: string | undefined
   /** How many messages, reminders and runs the trace has passed through. */
   readonly traceHops?: number | undefined
@@ -72,7 +72,6 @@ export interface Origin {
   /** The calling actors that stay locked until this call returns, outermost first. This is used to detect deadlocks. */
   readonly chain: readonly ActorName[]
   readonly depth: number
-  /** Only at cluster version 5. */
   readonly parent?: Parent | undefined
   /** How long the reply `runMarker` is held back while the run only takes steps. An older node replies at once. */
   readonly stayMs?: number | undefined
@@ -80,9 +79,9 @@ export interface Origin {
   readonly queueMs?: number | undefined
   /** Comes with `queueMs`, and tells the parent from a later run with the same id. */
   readonly parentSequence?: number | undefined
-  /** The parent is strict and cancelled, so the call fails instead of becoming a run. An older node ignores it. */
+  /** The parent is strict and cancelled, so the call fails instead of becoming a run. */
   readonly isCancelled?: boolean | undefined
-  /** The places of the exclusive methods that wait for this call, also through children. An older node ignores it. */
+  /** The places of the exclusive methods that wait for this call, also through children. */
   readonly holders?: readonly string[] | undefined
 }
 
@@ -109,8 +108,8 @@ export interface Message {
   readonly sequence: number
   readonly method: string
   readonly args: string
-  /** When the message was sent. A node of cluster version 1 leaves it out. */
-  readonly time?: number
+  /** When the message was sent. */
+  readonly time: number
 }
 
 /** Delivers one sender's oldest undelivered messages to this actor, in order. */
@@ -128,7 +127,7 @@ export interface DeliverReply {
 }
 
 /**
- * Tells an actor what its senders and callers will not send again, so that it can forget it. Only at cluster version 4.
+ * Tells an actor what its senders and callers will not send again, so that it can forget it.
  */
 export interface AcknowledgeRequest extends ActorName {
   readonly kind: 'acknowledge'
@@ -138,7 +137,7 @@ export interface AcknowledgeRequest extends ActorName {
   readonly calls: readonly string[]
 }
 
-/** Asks a sender whether a message is still in its outbox. Only at cluster version 4. */
+/** Asks a sender whether a message is still in its outbox. */
 export interface PendingRequest extends ActorName {
   readonly kind: 'pending'
   readonly receiver: ActorName
@@ -172,9 +171,9 @@ export interface InspectRequest extends ActorName {
 /** Asks for the actor's edges in the wait-for graph, for deadlock detection. */
 export interface WaitsRequest extends ActorName {
   readonly kind: 'waits'
-  /** Asks only for `queuedCallers`, of the place with this token. Only at cluster version 8. */
+  /** Asks only for `queuedCallers`, of the place with this token. */
   readonly holder?: string
-  /** Asks only whether this run `wantsChild`. Only at cluster version 8. */
+  /** Asks only whether this run `wantsChild`. */
   readonly parent?: QueuedParent
 }
 
@@ -183,7 +182,7 @@ export interface WaitsReply {
   readonly callees: readonly ActorName[]
   /** The actors whose nested calls wait in its mailbox. */
   readonly callers: readonly ActorName[]
-  /** The callees and children of all its calls, including the reentrant ones. An older node omits them. */
+  /** The callees and children of all its calls, including the reentrant ones. */
   readonly awaited?: readonly ActorName[]
   /** The `Origin.holders` of the calls and runs that are queued behind `holder`. */
   readonly queuedCallers?: readonly string[]
@@ -218,16 +217,16 @@ export interface SettleRequest extends ActorName {
   readonly letter: string
 }
 
-/** Reads or changes a run by its id. The reply to a change says whether it found the run. Only at cluster version 4. */
+/** Reads or changes a run by its id. The reply to a change says whether it found the run. */
 export interface RunRequest extends ActorName {
   readonly kind: 'run'
   readonly run: string
-  /** `find` needs cluster version 5. Its reply has the result as text. */
+  /** The reply to `find` has the result as text. */
   readonly action: 'get' | 'find' | 'cancel' | 'retry' | { readonly name: string; readonly value: string }
   readonly idempotency?: Idempotency | undefined
 }
 
-/** Asks for a page of the shard's runs, or with a limit of 0 for their counts. Only at cluster version 5. */
+/** Asks for a page of the shard's runs, or with a limit of 0 for their counts. */
 export interface RunsRequest extends Pick<LettersRequest, 'type' | 'after' | 'limit'> {
   readonly kind: 'runs'
   readonly status: RunStatus | undefined

@@ -76,8 +76,6 @@ test('dead letters are listed across actors page by page, and each is resent or 
   assert.deepEqual((await actors.inspect(Mailer, 'b/c')).state, ['x'])
   assert.equal((await listDeadLetters(router)).letters.length, 5)
   assert.equal(await outcomeOf(resendDeadLetter(router, actor, '1e3')), 'actors.bad_argument')
-  router.clusterVersion = 1
-  assert.equal(await outcomeOf(listDeadLetters(router)), 'actors.not_upgraded')
 })
 
 test('an attempt that outlives its leader counts, for a reminder and for a message', async (t) => {
@@ -129,16 +127,6 @@ test('an embedded reminder that ends its process at once becomes a dead letter, 
     (await actors.query(type, { ids: ['a', 'b'] })).actors.map(({ value }) => value.n),
     [1, 1],
   )
-})
-
-test('a cluster with a node of the first release stores no record of format 2', async (t) => {
-  const { type, script } = scripted({ codec: 'superjson' })
-  const { actors, router } = await new World(t).host([type])
-  const store = (value: unknown) => outcomeOf(actors.get(type, 'a').run(script((ctx) => ctx.keys.set('k', value))))
-  router.clusterVersion = 1
-  assert.deepEqual([await store(1), await store(1n)], [undefined, 'actors.not_upgraded'])
-  router.clusterVersion = 2
-  assert.equal(await store(1n), undefined)
 })
 
 test('a reminder that onActivate cancels does not fire', async (t) => {

@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
-import { clusterVersions } from '@orbitkv/routing'
 import { runsOf, TerminalError } from './api/index.ts'
 import { openLists } from './lists-suite.ts'
 import { job } from './run-suite.ts'
@@ -184,18 +183,5 @@ test('ctx.runs leaves out a run that was cancelled during its first call', async
   await start((ctx) => send(ctx, 'first'))
   const count = () => call('plain', (ctx) => ctx.runs().length)
   assert.deepEqual([await count(), await world.actors.runs.cancel(job), await count()], [1, true, 0])
-  busy.open()
-})
-
-test('while a node of an earlier release may take a run over, a cancellation during its first call ends it at once', async (t) => {
-  const { world, type, start, outside, send, find } = await open(t)
-  await world.actors.close()
-  const { router } = await world.host([type])
-  router.clusterVersion = clusterVersions.seventh
-  const busy = gate()
-  outside.busy = busy.opened
-  await start((ctx) => send(ctx, 'first').then(() => send(ctx, 'paid')))
-  await world.actors.runs.cancel(job)
-  assert.equal((await find())?.status, 'cancelled')
   busy.open()
 })

@@ -3,8 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { day } from '@orbitkv/base'
-import { clusterVersions } from '@orbitkv/routing'
-import { runsOf, TerminalError } from './api/index.ts'
+import { TerminalError } from './api/index.ts'
 import { hang, job, runWorld } from './run-suite.ts'
 import { keyspaces } from './storage/keys.ts'
 import { Counter, type Script, scripted, World } from './world-suite.ts'
@@ -263,33 +262,6 @@ test('a wake-up does not decode a state for each step, and the journal does not 
   assert.equal(parse.mock.calls.filter(({ arguments: [text] }) => text.length > value.length).length, 3)
 })
 
-test('before cluster version 5 a run keeps format 4, and it goes on in format 5', async (t) => {
-  const { type, script } = scripted()
-  const world = new World(t)
-  const { actors, router } = await world.host([type, Counter])
-  let version: number = clusterVersions.fourth
-  Object.defineProperty(router, 'clusterVersion', { get: () => version })
-  const result = actors.get(type, 'a').run(
-    script(async (ctx) => {
-      const seen = [ctx.state.n++, await ctx.call(Counter, 'c').add(1), await ctx.step('add', () => ++ctx.state.n)]
-      seen.push(...(await Promise.all([ctx.call(Counter, 'c').add(1), ctx.sleep(100).then(() => ctx.state.n++)])))
-      await ctx.sleep(100)
-      await Promise.all([ctx.sleep(100), ctx.step('add', () => ++ctx.state.n)])
-      return [...seen, ctx.state.n]
-    }),
-  )
-  await world.pass(600)
-  const formats = Object.values(keyspaces).flatMap((keyspace) =>
-    Array.from(actors.store.owner.range(keyspace, {}), ({ bytes, valueStart }) => bytes[valueStart]),
-  )
-  assert.deepEqual([Math.max(...formats), actors.store.owner.count(keyspaces.steps)], [4, 3])
-  await assert.rejects(runsOf(actors).count(), { code: 'actors.not_upgraded' })
-  version = clusterVersions.fifth
-  assert.equal((await runsOf(actors).list()).runs.length, 1)
-  await world.pass(2000)
-  assert.deepEqual(await result, [0, 1, 2, 2, 2, 4])
-})
-
 test('a replay gives each nested call the reply to its own arguments, in whatever order it makes them', async (t) => {
   const { start, outcome } = await runWorld(t)
   const amounts = [10, 1]
@@ -310,23 +282,4 @@ test('a replay reads characters of two code units whole, wherever a page of its 
     await start((ctx) => Promise.all([ctx.keys.get('k'), ctx.sleep(100)]).then(([read]) => read === text))
     assert.equal(await outcome(), true)
   }
-})
-
-test('a journal of format 4 keeps the element that a step has changed, and not the one that has taken its place', async (t) => {
-  const { type, script } = scripted({ state: () => ({ value: [[{ sku: 'tea' }], [{ sku: 'a' }, { sku: 'b' }]] }) })
-  const world = new World(t)
-  const { actors, router } = await world.host([type])
-  Object.defineProperty(router, 'clusterVersion', { value: clusterVersions.fourth })
-  const result = actors.get(type, 'a').run(
-    script(async (ctx) => {
-      const [[line], queue] = ctx.state.value as object[][]
-      const [first] = queue
-      await ctx.step('reserve', () => void Object.assign(line, { reservation: 'r1' }))
-      await ctx.step('rotate', () => queue.shift() && queue.push({ sku: 'c' }))
-      await ctx.sleep(100)
-      return [line, first]
-    }),
-  )
-  await world.pass(1000)
-  assert.deepEqual(await result, [{ sku: 'tea', reservation: 'r1' }, { sku: 'a' }])
 })

@@ -162,7 +162,7 @@ class Follower implements Steps, PageReader {
       const step = steps[this.#index++]
       if (step.to === undefined || step.to === this.#sender.connection) return step
     }
-    const isQuiet = time === 0 ? steps.length === 0 : Math.abs(time - this.#toldAt) >= progressMs
+    const isQuiet = Math.abs(time - this.#toldAt) >= progressMs
     return this.#index++ === steps.length && isQuiet ? { position: String(next.after) } : undefined
   }
 

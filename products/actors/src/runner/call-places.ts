@@ -22,14 +22,12 @@ export interface IdentifiedCall {
 
 export class CallPlaces {
   readonly #entries: BegunEntries
-  readonly #isFormat4: boolean
   readonly #countsByPlace = new Map<number, Map<string, number>>()
   /** The number of entries that the method had reached when the current stretch began. */
   #reachedBefore = 0
 
-  constructor(entries: BegunEntries, isFormat4: boolean) {
+  constructor(entries: BegunEntries) {
     this.#entries = entries
-    this.#isFormat4 = isFormat4
   }
 
   /** Whether the current stretch has begun an entry that is not stored yet. */
@@ -46,7 +44,7 @@ export class CallPlaces {
     const { reached, stored } = this.#entries
     for (const place of this.#countsByPlace.keys()) if (place < stored) this.#countsByPlace.delete(place)
     const inReplay = this.#at(reached, given)
-    const heldEntries = this.#isFormat4 ? 0 : this.#reachedBefore - stored
+    const heldEntries = this.#reachedBefore - stored
     return { message: heldEntries > 0 ? this.#at(reached - heldEntries, given) : inReplay, source: inReplay.signal }
   }
 
@@ -54,7 +52,6 @@ export class CallPlaces {
     const counts = this.#countsByPlace.get(place) ?? new Map()
     this.#countsByPlace.set(place, counts)
     const call = placed(message, `${place} false`, counts)
-    if (this.#isFormat4) return call
     const id = digest(`${call.place} ${call.count} ${call.args}`).slice(0, 8)
     return { ...call, signal: `${childSignal}${call.method} of ${labelOf(call.target)} (${id})` }
   }

@@ -177,11 +177,10 @@ export class Journal {
   }
 
   #refusalOf(request: EntryRequest): Error | undefined {
-    const { isHook, isFormat4, run } = this.#turn.start
+    const { isHook, run } = this.#turn.start
     if (isHook) return misuse('taken in a method, not in a hook')
     if (this.steps.current !== undefined)
       return misuse('begun outside any step, and not after an outside promise beside one')
-    if (isFormat4 && this.entries.size > 0) return actorErrors.not_upgraded({ what: 'a run with concurrent steps' })
     // The journal does not have the moment at which an outside promise settled, so a replay could swap the entries.
     if (!this.#isInStretch && this.entries.isAwaited) {
       return misuse(
@@ -322,12 +321,12 @@ export class Journal {
 
   #facts(areTied: boolean, hasEarlyResults: boolean, isSpoiled: boolean): TurnFacts {
     const { steps, calls } = this
-    const { run, isFormat4 } = this.#turn.start
+    const { run } = this.#turn.start
     const areRunning = steps.running.size > 0
     const canShow = this.#canShow
-    // A later turn could not ask again for the reply to a call of a job that was no run yet. Format 4 has no pending calls.
+    // A later turn could not ask again for the reply to a call of a job that was no run yet.
     const isPlainAndBusy = run === undefined && calls.inFlight + calls.replies.length > 0
-    const awaitsReplies = isFormat4 ? calls.isBusy : isPlainAndBusy || calls.isRepeating
+    const awaitsReplies = isPlainAndBusy || calls.isRepeating
     return {
       hasEarlyResults,
       isSpoiled,
@@ -510,7 +509,7 @@ export class Journal {
   #takeCheckpoint(): Checkpoint {
     assert(this.#replay === undefined, 'a replay writes nothing')
     const turn = this.#turn
-    const { recording, loaded } = turn
+    const { recording } = turn
     const ended = this.steps.takeEnded()
     const changes = this.#takeChanges(ended.length > 0)
     // A method may await an outside promise between beginning an entry and awaiting it. A replay must not run ahead of that.
@@ -543,7 +542,6 @@ export class Journal {
       awaited,
       activity,
       mayStall: this.mayStall,
-      base: turn.start.isFormat4 ? loaded : undefined,
     }
   }
 

@@ -1,13 +1,13 @@
 /** An actor type together with its functions. It also runs the type's state migrations and schema validation. */
 
-import { isPromise, type OrbitError } from '@orbitkv/base'
+import { isPromise } from '@orbitkv/base'
 import type { StandardSchema } from '@orbitkv/store'
 import { decodeStored, encodeStored } from '../api/codec.ts'
 import { defineActor } from '../api/define.ts'
 import { actorErrors } from '../api/errors.ts'
 import { decodeValue } from '../api/json.ts'
 import type { ActorContext, ActorDefinition, ActorType, ViewContext } from '../api/types.ts'
-import { failureOf, shownCharsMax } from '../failure.ts'
+import { shownCharsMax } from '../failure.ts'
 import { type HookName, HostedType, manifestOf, requestMethod } from '../hosted-type.ts'
 import { answerRequest, type PlainRequest } from './request.ts'
 
@@ -22,21 +22,6 @@ export class LoadedType extends HostedType {
     const definition = defineActor(type as ActorDefinition<unknown>) as ActorDefinition<unknown>
     super(manifestOf(definition))
     this.definition = definition
-  }
-
-  /** @deprecated Use `attemptsOf`. */
-  get attempts(): number {
-    return this.manifest.attempts
-  }
-
-  /** @deprecated Use `manifest.eventsMax`. */
-  get eventsMax(): number {
-    return this.manifest.eventsMax
-  }
-
-  /** @deprecated The runtime converts what an actor throws. */
-  failure(error: unknown, id: string, method: string): OrbitError {
-    return failureOf(error, { type: this.name, id }, method)
   }
 
   method(name: string): Method {

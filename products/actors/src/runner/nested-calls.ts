@@ -46,7 +46,7 @@ export class NestedCalls {
   #sent: SentCalls
 
   constructor(turn: RunnerTurn, entries: BegunEntries, onReply: () => void) {
-    this.places = turn.start.run && new CallPlaces(entries, turn.start.isFormat4 === true)
+    this.places = turn.start.run && new CallPlaces(entries)
     if (turn.start.run?.hasFormerKeys) this.#ordinals = new CallOrdinals(turn.start.run.observations)
     this.#turn = turn
     this.#onReply = onReply

@@ -14,7 +14,6 @@ import { assert, type OrbitError } from '@orbitkv/base'
 import { toPlainError } from '@orbitkv/routing'
 import { encodeResult } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
-import { encodeValue } from '../api/json.ts'
 import type { StepContext } from '../api/types.ts'
 import { asTerminal, failureOf } from '../failure.ts'
 import type { EntryRequest, StepEnd, StepStart } from '../journal-types.ts'
@@ -228,7 +227,7 @@ export class RunningSteps {
   #succeed(step: RunningStep, value: unknown): void {
     if (!this.running.has(step)) return
     try {
-      const result = (this.#turn.start.isFormat4 ? encodeValue : encodeResult)(value, 'the result of a step')
+      const result = encodeResult(value, 'the result of a step')
       this.#end(step, { outcome: { result } }, partsOf(value))
     } catch (error) {
       this.#end(step, { outcome: { error: toPlainError(asTerminal(this.#failureOf(error))) }, isSpent: true })

@@ -233,7 +233,6 @@ export class RunnerTurn implements KeySource {
   /** Returns 32 random bytes, which follow from the seed and the place of the draw. */
   draw(): Buffer {
     const { step } = this
-    if (this.start.isFormat4) throw actorErrors.not_upgraded({ what: 'ctx.random or ctx.uuid' })
     const place = step === undefined ? this.#draws++ : `${step.index} ${step.draws++}`
     return hash('sha256', `${this.seed} ${place}`, 'buffer')
   }

@@ -15,7 +15,7 @@ import { actorLimits } from '../api/limits.ts'
 import { type AcknowledgeRequest, type ActorName, labelOf } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import { ActorAddress, peerSuffix } from '../storage/keys.ts'
-import { callActor, type Environment, hasFormat4 } from './environment.ts'
+import { callActor, type Environment } from './environment.ts'
 
 type LastMessage = AcknowledgeRequest['messages'][number]
 
@@ -91,7 +91,6 @@ export class Acknowledgements {
 
   #add({ type, id }: ActorName, add: (collected: Collected) => unknown): void {
     const { shard } = this.#environment
-    if (!hasFormat4(shard)) return
     const receiver = { type, id }
     const collected = this.#collected.get(labelOf(receiver)) ?? { receiver, messages: new Map(), calls: [] }
     this.#collected.set(labelOf(receiver), collected)

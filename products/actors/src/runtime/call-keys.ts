@@ -9,7 +9,6 @@ import { digest } from '../digest.ts'
 import type { NestedCall } from '../journal-types.ts'
 import { type ActorName, type Idempotency, labelOf } from '../protocol.ts'
 import type { Activation } from './activation.ts'
-import { hasFormat4 } from './environment.ts'
 import type { Job } from './job.ts'
 import type { ShardTurn } from './turn.ts'
 
@@ -28,10 +27,9 @@ export class CallKeys {
 
   idempotencyOf(job: Job, { target, method, args, place, count: given, ordinal }: NestedCall): Idempotency | undefined {
     const { shard, uniqueKey } = this.#activation.environment
-    const { type, isFormat4, stored } = this.#turn
+    const { type, stored } = this.#turn
     const { guard, mark } = job
-    const isRetried = mark !== undefined && hasFormat4(shard)
-    const retainMs = isRetried ? type.retriedMs(job.method) : (guard?.retainMs ?? actorLimits.nestedReceiptMs)
+    const retainMs = mark !== undefined ? type.retriedMs(job.method) : (guard?.retainMs ?? actorLimits.nestedReceiptMs)
     // A job without a guard is never rerun after a nested call. Only a cluster's router can then repeat the nested
     // call, so a standalone store (epoch 0) needs no key.
     if (guard === undefined) return shard.epoch === 0 ? undefined : { key: uniqueKey(), retainMs, isAutomatic: true }
@@ -42,7 +40,7 @@ export class CallKeys {
     this.#counts.set(name, count)
     const key = this.#keyOf(guard.identity, name, count)
     if (guard.formerIdentity) return { key, retainMs, formerKey: this.#keyOf(guard.formerIdentity, name, count) }
-    if (place === undefined || isFormat4) return { key, retainMs }
+    if (place === undefined) return { key, retainMs }
     job.run?.lastCalls.onCall(place, digest(key))
     const { repeats, calledAs } = stored?.header ?? {}
     const round = repeats?.calls.includes(digest(key)) ? repeats.round : undefined

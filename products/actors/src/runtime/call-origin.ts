@@ -1,6 +1,5 @@
 /** What a nested call tells its callee about the methods that wait for it. */
 
-import { clusterVersions } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { NestedCall } from '../journal-types.ts'
@@ -16,7 +15,7 @@ const { callDepthMax } = actorLimits
 export function originOf(attempt: Attempt, turn: ShardTurn, job: Job, { signal }: NestedCall): Origin {
   const { activation, place } = attempt
   const { type, id } = activation.address
-  const { router, clock } = activation.environment.shard
+  const { clock } = activation.environment.shard
   const { stored } = turn
   const { chain = [], depth = 0, holders: callers = stored?.header.holders } = job.origin ?? {}
   if (depth === callDepthMax) {
@@ -31,7 +30,7 @@ export function originOf(attempt: Attempt, turn: ShardTurn, job: Job, { signal }
   if (signal === undefined) return origin
   const parent = { type, id, run: attempt.runId, signal }
   if (stored?.rules.staysCancelled && stored.phase !== 'active') return { ...origin, parent, isCancelled: true }
-  if (!turn.type.manifest.queueCalls || router.clusterVersion < clusterVersions.eighth) return { ...origin, parent }
+  if (!turn.type.manifest.queueCalls) return { ...origin, parent }
   const leftMs = turn.timeoutMs - turn.runningMs(clock.monotonic())
   const queueMs = Math.max(1, Math.floor(limitShare * leftMs))
   return { ...origin, parent, queueMs, parentSequence: stored?.header.sequence }

@@ -93,7 +93,6 @@ export function deleteActor(
   for (const table of ['events', 'deadLetters'] as const) batch.deleteAll(table, address)
   for (const key of records.keys(keyspaces.timers, address.range(reminderTag))) batch.setTimer(key, undefined)
 
-  if (!batch.isUpgraded) return
   const isGuarded = type?.hasHook('authorize') === true
   let bytes = 0
   for (const { key, header, text } of records.range('events', {

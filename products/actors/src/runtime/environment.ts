@@ -1,10 +1,8 @@
 /** The state and callbacks shared by the parts of one shard's actor service. */
 
 import { OrbitError } from '@orbitkv/base'
-import { type CallOptions, clusterVersions, type Router } from '@orbitkv/routing'
+import type { CallOptions, Router } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
-import { bytesMarker } from '../api/bytes.ts'
-import { actorErrors } from '../api/errors.ts'
 import type { ActorCode } from '../code.ts'
 import type { ActorsConfig } from '../config.ts'
 import { type ActorName, type ActorRequest, type CallRequest, type DeleteRequest, serviceName } from '../protocol.ts'
@@ -79,23 +77,10 @@ export function sendCall(
   options: Pick<CallOptions, 'timeoutMs' | 'acknowledgement' | 'mayRepeat' | 'job'>,
 ): Promise<string> {
   const { idempotency } = request
-  if (request.kind === 'call') assertSendable(router, request.args)
   const repeatedRequest = idempotency?.isAutomatic
     ? { ...request, idempotency: { ...idempotency, isAutomatic: false } }
     : request
   return callActor(router, request, { ...options, idempotent: idempotency !== undefined, repeatedRequest })
-}
-
-/** Throws `actors.not_upgraded` if the encoded value holds bytes, and some node could not decode them. */
-export function assertSendable(router: Router, text: string): void {
-  if (text[0] === bytesMarker && router.clusterVersion < clusterVersions.third) {
-    throw actorErrors.not_upgraded({ what: 'a value with bytes' })
-  }
-}
-
-/** Whether every node of the cluster knows the requests and records of docs/formats/actors-v4.md. */
-export function hasFormat4({ router }: Pick<Shard, 'router'>): boolean {
-  return router.clusterVersion >= clusterVersions.fourth
 }
 
 /** Call this before using the store after an `await`. Throws if this node is no longer the shard's leader. */

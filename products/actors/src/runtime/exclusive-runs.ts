@@ -10,7 +10,7 @@ import type { ActorName } from '../protocol.ts'
 import { ActorAddress, peerSuffix } from '../storage/keys.ts'
 import type { StoredRun } from './stored-run.ts'
 
-/** A node of a release before 0.9.0 wakes no queued run. */
+/** A deploy that changes the lists of methods wakes no queued run. */
 const recheckMs = day
 const scannedMessagesMax = 100
 

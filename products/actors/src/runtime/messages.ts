@@ -34,7 +34,7 @@ import {
   retryDelayMs,
   undeliveredTo,
 } from './dead-letters.ts'
-import { callActor, type Environment, hasFormat4, isFailure, resume } from './environment.ts'
+import { callActor, type Environment, isFailure, resume } from './environment.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
 import { postponementMs } from './scheduler.ts'
 import { childMessage, StoredRun } from './stored-run.ts'
@@ -99,7 +99,7 @@ export async function deliverChannel(
     batch.write()
     if (hasMore || done.length === 0) return
     const sender = { type: address.type, id: address.id }
-    const time = Math.max(...done.map((message) => message.time!))
+    const time = Math.max(...done.map((message) => message.time))
     environment.acknowledgements.addMessage(target, { sender, sequence: done.at(-1)!.sequence, time })
   })
   return 'done'
@@ -192,8 +192,8 @@ async function lastTaken(environment: Environment, address: ActorAddress, reques
   const { type, id, sender, messages } = request
   const inbox = await loadAndRun(shard, () => records.get('inbox', address.key(peerSuffix(sender))))
   const taken = inbox?.header.sequence ?? 0
-  const [{ sequence, time = 0 }] = messages
-  if (taken > 0 || owner.now() - time < rememberedMs || !hasFormat4(shard)) return taken
+  const [{ sequence, time }] = messages
+  if (taken > 0 || owner.now() - time < rememberedMs) return taken
   const question = { kind: 'pending', ...sender, receiver: { type, id }, sequence } as const
   if (await callActor<boolean>(shard.router, question, { idempotent: true })) return 0
   // A sender whose first message is gone no longer waits for this reply.
@@ -217,7 +217,7 @@ class Delivery implements Guard, AttemptMark {
     this.#message = message
     this.#key = address.key(peerSuffix(sender))
     this.identity = `${this.#source} ${message.sequence}`
-    this.dueAt = message.time ?? 0
+    this.dueAt = message.time
     this.job = { ...this.#work(), guard: this, mark: this, ...message.trace }
   }
 

@@ -13,7 +13,7 @@ import { Records } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
 import { getKey, listKeys } from './actor-keys.ts'
 import { letterOf } from './dead-letters.ts'
-import { assertSendable, type Environment, resume } from './environment.ts'
+import { type Environment, resume } from './environment.ts'
 import { describeRuns } from './run-reads.ts'
 
 const { pageBytesMax } = actorLimits
@@ -149,9 +149,7 @@ function valuesOf(environment: Environment, request: QueryRequest, rows: Rows): 
   const run = async (): Promise<string[]> => {
     // An uncommitted revision cannot be read once later writes follow it, so commit before another process reads it.
     if (registry.isIsolated && !owner.settled) await shard.commit()
-    const texts = await registry.view({ type, view, args, rows }, keys)
-    for (const text of texts) assertSendable(shard.router, text)
-    return texts
+    return registry.view({ type, view, args, rows }, keys)
   }
   return run().finally(() => snapshot.close())
 }

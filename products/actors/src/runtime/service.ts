@@ -379,7 +379,7 @@ export class ActorService implements Service<ActorRequest> {
     return this.#admission.admit<EventsReply>(
       request,
       (caller, isGuest) =>
-        guest && isGuest ? { after: 0, events: [], caller: guest } : this.#readmit(request, caller),
+        guest && isGuest ? { after: 0, time: 0, events: [], caller: guest } : this.#readmit(request, caller),
       Boolean(guest),
     )
   }
@@ -391,7 +391,7 @@ export class ActorService implements Service<ActorRequest> {
     if (!isSame) warnOfRecheck(type, 'actors.not_connected', 'gave an open stream another caller')
     if (!isSame && type.hasHook('onConnect')) await this.#connections.admitSubscriber(request, caller)
     if (request.connection !== undefined) await this.#connections.assertCaller(request, request.connection, caller)
-    return { after: 0, events: [], caller }
+    return { after: 0, time: 0, events: [], caller }
   }
 
   #queuedCallers(actor: ActorName, holder: string): WaitsReply | Promise<WaitsReply> {

@@ -3,7 +3,6 @@
  * strict run if other calls have changed the state, or the keys that it has read, since it failed.
  */
 
-import { clusterVersions } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import { digest } from '../digest.ts'
 import { labelOf } from '../protocol.ts'
@@ -17,9 +16,7 @@ const readsMax = 100
 const listedKeysMax = 50
 
 /** Call it when the run fails. Returns undefined if a retry would replay nothing. */
-export function digestOfReads({ environment: { records }, batch, address, id, header }: StoredRun): string | undefined {
-  // A node of an earlier release would keep the digest through a retry, whose own changes would then be reported.
-  if (batch.clusterVersion < clusterVersions.eighth) return undefined
+export function digestOfReads({ environment: { records }, address, id, header }: StoredRun): string | undefined {
   if (header.rules !== 'strict' || header.stepCount === 0) return undefined
   const { observations } = readJournal(records, address, id, header)
   const names = new Set(observations.flatMap((one) => (one.kind === 'read' ? one.name : [])))

@@ -8,7 +8,7 @@
  */
 
 import { type OrbitError, warnOnce } from '@orbitkv/base'
-import { clusterVersions, toPlainError } from '@orbitkv/routing'
+import { toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { RunChange } from '../code.ts'
@@ -19,7 +19,7 @@ import { type Checkpoint, type Continuation, childSignal, isBulkRead } from '../
 import { labelOf, type Outcome } from '../protocol.ts'
 import { type RunRules, runRules } from '../rules.ts'
 import type { Batch } from '../storage/batch.ts'
-import { addFormat4, pagesOf, stepKey } from '../storage/journal.ts'
+import { pagesOf, stepKey } from '../storage/journal.ts'
 import { type ActorAddress, keyspaces, runTag } from '../storage/keys.ts'
 import { addMessage } from '../storage/outbox.ts'
 import type { Run, Stored } from '../storage/records.ts'
@@ -212,21 +212,18 @@ export class StoredRun {
   }
 
   /** Adds a checkpoint to the journal. */
-  append({ observations, requests, ends, base, activity }: Checkpoint, isFormat4: boolean): void {
+  append({ observations, requests, ends, activity }: Checkpoint): void {
     const { batch, address, id, entries } = this
     const { stepCount, pages = 0, cancelled } = this.header
     const what = `run ${id} of ${labelOf(address)}`
     let { journalBytes } = this.header
-    if (!isFormat4) {
-      const texts = pagesOf(observations, this.environment.shard.store.valueBytesMax)
-      for (const [index, text] of texts.entries()) {
-        batch.put('pages', stepKey(address, id, pages + index), null, text)
-        journalBytes += text.length
-      }
-      for (const one of observations) if (isBulkRead(one)) journalBytes -= JSON.stringify(one).length
-      this.update({ pages: pages + texts.length })
-    } else if (requests.length > 0)
-      journalBytes += addFormat4(batch, stepKey(address, id, stepCount), base, observations)
+    const texts = pagesOf(observations, this.environment.shard.store.valueBytesMax)
+    for (const [index, text] of texts.entries()) {
+      batch.put('pages', stepKey(address, id, pages + index), null, text)
+      journalBytes += text.length
+    }
+    for (const one of observations) if (isBulkRead(one)) journalBytes -= JSON.stringify(one).length
+    this.update({ pages: pages + texts.length })
     if (stepCount + requests.length > stepsMax) throw actorErrors.too_large({ what, max: stepsMax, unit: 'steps' })
     // The end of a step is stored even so, since its work is done.
     if (journalBytes > journalBytesMax && ends.length === 0) {
@@ -356,8 +353,7 @@ export class StoredRun {
     const alwaysCompensates = type?.manifest.alwaysCompensate === true
     if (keepsFailed && failure !== undefined && !alwaysCompensates) return
     const hasWaited = stepCount > 0 || runs.hasStayed(this.address, this.id)
-    // A node of an earlier release would let the run go on with its calls.
-    const hasCalled = alwaysCompensates && sent.length > 0 && this.batch.clusterVersion >= clusterVersions.eighth
+    const hasCalled = alwaysCompensates && sent.length > 0
     const hasCode = (hasWaited || hasCalled) && type?.hasMethod(method)
     const isOver = failure === undefined ? !hasCode : !keepsFailed
     if (isOver) {
@@ -517,7 +513,6 @@ export class StoredRun {
 
   #write(): void {
     const { batch, address, id } = this
-    const isListed = batch.clusterVersion >= clusterVersions.fifth
     const isWide = this.#change !== 'removed' && this.header.failure === undefined && this.entries.isWide
     const cached = isWide ? { sequence: this.header.sequence, entries: this.entries.all } : undefined
     batch.afterWrite(() => {
@@ -526,7 +521,7 @@ export class StoredRun {
       exclusive.find(address)?.onWritten(id, this.header, this.#change === 'removed')
     })
     if (this.#change === 'removed') {
-      if (isListed && this.#outcome !== undefined) addFinishedRun(this, this.#outcome)
+      if (this.#outcome !== undefined) addFinishedRun(this, this.#outcome)
       if (this.#signals.length > 0) this.#reportSignals()
       return
     }
@@ -535,7 +530,7 @@ export class StoredRun {
     const { entries } = this
     const isWaiting =
       this.isAsleepInQueue || (entries.with('waiting').length > 0 && entries.with('running').length === 0)
-    if (isListed) relist(this, this.header.failure ? 'failed' : isWaiting ? 'waiting' : 'running')
+    relist(this, this.header.failure ? 'failed' : isWaiting ? 'waiting' : 'running')
     if (this.header.pages !== undefined) this.update({ open: entries.indexes })
     batch.put('runs', address.key(id), this.header, this.#args)
   }

@@ -26,8 +26,6 @@ export class TurnRun {
   hasRefusedCall = false
   /** Its stays for children since the last checkpoint. */
   stays: ChildStays | undefined
-  /** The text of the last state that it has stored in a journal of format 4. */
-  baseText: string | undefined
   /** How many of the times and calls since its last checkpoint are stored. */
   storedProgress = 0
   storingProgress: Promise<unknown> | undefined
@@ -42,7 +40,6 @@ export class TurnRun {
     this.header = header
     this.phase = phaseOf(header)
     this.#journal = journal
-    for (const one of journal.observations) if (one.kind === 'state' && !one.kept) this.baseText = one.text
   }
 
   get stepTimeouts(): number[] {
@@ -83,8 +80,7 @@ export class TurnRun {
   }
 
   /** Call it when the turn goes on after a checkpoint. */
-  onPassed({ requests, ends, base }: Checkpoint): void {
-    if (requests.length > 0) this.baseText = base?.text
+  onPassed({ ends }: Checkpoint): void {
     for (const { index } of ends) this.steps.delete(index)
     this.storedProgress = 0
     this.storingProgress = undefined

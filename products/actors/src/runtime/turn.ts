@@ -8,7 +8,6 @@
 
 import { assert, day } from '@orbitkv/base'
 import { load } from '@orbitkv/engine'
-import { clusterVersions } from '@orbitkv/routing'
 import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
@@ -45,7 +44,7 @@ import { CallKeys } from './call-keys.ts'
 import { originOf } from './call-origin.ts'
 import { refusesCall } from './cancelled-calls.ts'
 import { ChildStays } from './child-stays.ts'
-import { assertSendable, type Environment, isFailure, resume } from './environment.ts'
+import { type Environment, isFailure, resume } from './environment.ts'
 import type { Job } from './job.ts'
 import { isSharedJob } from './job-checks.ts'
 import { CallInputs } from './key-patterns.ts'
@@ -82,7 +81,6 @@ export class ShardTurn implements TurnHost {
   checkpoints = 0
   /** How long its code may run until the next checkpoint. */
   timeoutMs: number
-  isFormat4: boolean
   isAtCheckpoint = false
   /** Present once the turn of a stored run has read its journal. */
   stored: TurnRun | undefined
@@ -121,7 +119,6 @@ export class ShardTurn implements TurnHost {
     this.#records = this.#environment.records
     this.isShared = isSharedJob(type, job)
     this.timeoutMs = type.timeoutMs
-    this.isFormat4 = this.#environment.shard.router.clusterVersion < clusterVersions.fifth
   }
 
   get isOutdated(): boolean {
@@ -180,7 +177,6 @@ export class ShardTurn implements TurnHost {
         access,
         stored,
         run,
-        isFormat4: this.isFormat4 || undefined,
         isShared: this.isShared || undefined,
       },
       this,
@@ -268,13 +264,6 @@ export class ShardTurn implements TurnHost {
 
   stream(text: string, step?: number): void {
     if (this.#isEnded || this.#job.access === 'subscribe') return
-    try {
-      assertSendable(this.#environment.shard.router, text)
-    } catch (error) {
-      // Code in another process does not wait for this method, so it could not catch the error.
-      this.#attempt.abort(error)
-      return
-    }
     this.#output ??= new TurnOutput(this.#activation)
     this.#output.send(this.runId(), text, step, step === undefined ? undefined : this.stored?.names[step])
   }
@@ -414,7 +403,6 @@ export class ShardTurn implements TurnHost {
     this.stored = new TurnRun(this.type, header, journal)
     // A replay takes the list from the journal.
     this.hasListedConnections = journal.observations.some((one) => one.kind === 'read' && one.name === 'connections')
-    this.isFormat4 &&= header.pages === undefined
     if (header.readsAtFailure !== undefined) this.#environment.runs.change(address, this.runId(), checkRetry)
   }
 
@@ -426,7 +414,7 @@ export class ShardTurn implements TurnHost {
       const checked = loadAndRun(shard, () => this.#checkCancelled(request, call, progress !== undefined))
       if (checked !== undefined) await checked
     }
-    if (progress !== undefined && !this.isFormat4) {
+    if (progress !== undefined) {
       this.#run.storingProgress = new Promise((resolve) =>
         resolve(loadAndRun(shard, () => this.#storeProgress(progress))),
       )
@@ -546,11 +534,10 @@ export class ShardTurn implements TurnHost {
   /** Resolves to undefined if the run is parked. */
   async #write(checkpoint: Checkpoint, mayYield: boolean): Promise<Advance | undefined> {
     const { requests } = checkpoint
-    const base = checkpoint.base?.text === this.stored?.baseText ? undefined : checkpoint.base
     const written = await loadAndRun(this.#environment.shard, () => {
       this.#enter()
       if (this.#attempt.isAborted) throw this.#ended
-      const continuation = writeCheckpoint(this.#attempt, this, { ...checkpoint, base }, mayYield)
+      const continuation = writeCheckpoint(this.#attempt, this, checkpoint, mayYield)
       this.checkpoints++
       // Abort in the step of the write, so that nothing is taken for a failure of the turn after it.
       if (continuation instanceof Parked) this.#park(continuation, checkpoint)

@@ -13,7 +13,7 @@ import { Batch } from '../storage/batch.ts'
 import type { Run } from '../storage/records.ts'
 import type { Attempt } from './attempt.ts'
 import { addChanges, deleteActor } from './effects.ts'
-import { assertSendable, type Environment, hasFormat4 } from './environment.ts'
+import type { Environment } from './environment.ts'
 import type { Guard, Job } from './job.ts'
 import { isCancelledWithoutEntry } from './run-states.ts'
 import { type Advance, StoredRun } from './stored-run.ts'
@@ -39,7 +39,6 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: ShardTurn | undef
   const { environment } = attempt.activation
   const { guard } = job
   const { result, state, effects, deletesActor } = outcome
-  assertSendable(environment.shard.router, result)
   // While the turn did not hold the lock, a duplicate of the job may have finished.
   const recorded = (turn?.wasSuspended || turn?.isShared) && !guard?.isOwnWork ? guard?.find() : undefined
   if (recorded !== undefined) return resultOf(recorded)
@@ -82,7 +81,7 @@ export function writeCheckpoint(
   if (job.run !== undefined) run = StoredRun.find(environment, batch, address, runId)!
   else {
     run = createRun(attempt, batch, turn.type, checkpoint.seed)
-    if (turn.hasCalled && !turn.isFormat4) run.update({ calledAs: guard?.identity })
+    if (turn.hasCalled) run.update({ calledAs: guard?.identity })
   }
   // Once every branch is at an entry, an earlier attempt can have made further calls only on another path, as in a `catch`.
   if (checkpoint.activity === 'idle' && run.header.calledAs !== undefined) run.update({ calledAs: undefined })
@@ -95,7 +94,7 @@ export function writeCheckpoint(
   const mustLeave = activation.owner.isDraining || (turn.checkpoints > 0 && turn.isOutdated)
   const yields = mayYield && run.rules.yieldsToCalls && activation.mailbox.waiters.length > 0
   const tenure = job.run === undefined ? 'leaves' : mustLeave ? 'finishes' : yields ? 'yields' : 'stays'
-  run.append(checkpoint, turn.isFormat4)
+  run.append(checkpoint)
   if (checkpoint.ends.some(({ outcome }) => 'error' in outcome)) run.repeatCalls(job.run!.lastCalls.keys)
   for (const { index, outcome } of checkpoint.ends) job.run?.stepCalls.onEnd(run, index, 'result' in outcome)
   const continuation = run.advance(checkpoint, tenure, turn.type.timeoutMs)
@@ -144,7 +143,7 @@ export function writeDeletion(attempt: Attempt, guard: Guard | undefined): strin
 
 function batchOf(environment: Environment, { traceparent, tracestate, traceHops = 0 }: Job): Batch {
   const batch = new Batch(environment)
-  if (traceparent !== undefined && traceHops < traceHopsMax && hasFormat4(environment.shard)) {
+  if (traceparent !== undefined && traceHops < traceHopsMax) {
     batch.trace = { traceparent, tracestate, traceHops: traceHops + 1 }
   }
   return batch

@@ -6,17 +6,13 @@
  */
 
 import { type Change, deleteChange, deleteRangeChange, putChange } from '@orbitkv/engine'
-import { clusterVersions } from '@orbitkv/routing'
-import type { Shard } from '@orbitkv/shard'
 import type { ShardOwner } from '@orbitkv/store'
-import { actorErrors } from '../api/errors.ts'
 import type { Trace } from '../protocol.ts'
 import { type ActorAddress, dueKeyOf, dueKeyspace, keyspaces, sequencesPerRevision } from './keys.ts'
 import { encodeRecord, formatOf, type Headers, type Records, type Table, type Timer } from './records.ts'
 
 export interface BatchTarget {
   readonly owner: ShardOwner
-  readonly shard: Pick<Shard, 'router'>
   readonly records: Records
   /** Called after the write, for each new entry of the due index. */
   onScheduled(dueKey: Buffer): void
@@ -28,13 +24,6 @@ interface TimerChange {
   readonly text: string
 }
 
-/** The cluster version from which each record format may be written, and the features that need the format. */
-const formats: Readonly<Record<number, { readonly clusterVersion: number; readonly what: string }>> = {
-  2: { clusterVersion: clusterVersions.second, what: 'a value of the codec, or an event for one connection,' },
-  3: { clusterVersion: clusterVersions.third, what: 'a value with bytes, or ctx.disconnect,' },
-  4: { clusterVersion: clusterVersions.fourth, what: 'a run' },
-  5: { clusterVersion: clusterVersions.fifth, what: 'this run' },
-}
 const empty = new Uint8Array(0)
 
 export class Batch {
@@ -56,15 +45,6 @@ export class Batch {
     return this.#target.owner.now()
   }
 
-  get clusterVersion(): number {
-    return this.#target.shard.router.clusterVersion
-  }
-
-  /** Whether every node can read the records of actors-v2 (docs/formats/actors-v4.md). */
-  get isUpgraded(): boolean {
-    return this.clusterVersion >= clusterVersions.second
-  }
-
   /** Returns a number greater than any in a written batch of this shard, or of a shard that it was split from. */
   nextSequence(): number {
     return (this.#target.owner.revision + 1) * sequencesPerRevision + this.#sequences++
@@ -72,9 +52,6 @@ export class Batch {
 
   put<Name extends Table>(table: Name, key: Buffer, header: Headers[Name], text = '', ttlMs?: number): void {
     const format = formatOf(table, header, text)
-    if (format > 1 && this.clusterVersion < formats[format].clusterVersion) {
-      throw actorErrors.not_upgraded({ what: formats[format].what })
-    }
     const options = ttlMs === undefined ? undefined : { expiresAt: this.now + ttlMs }
     this.#changes.push(putChange(keyspaces[table], key, encodeRecord(format, header, text), options))
   }

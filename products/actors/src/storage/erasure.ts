@@ -5,7 +5,6 @@
  * the erasure before it reads or writes.
  */
 
-import { clusterVersions } from '@orbitkv/routing'
 import { Batch, type BatchTarget } from './batch.ts'
 import { type ActorAddress, erasureTag, keyspaces } from './keys.ts'
 import type { Records } from './records.ts'
@@ -15,7 +14,7 @@ const keysPerStep = 500
 /** Deletes a few keys at once, and schedules the erasure of many. */
 export function deleteKeys(batch: Batch, records: Records, address: ActorAddress): void {
   const isLarge = records.keys(keyspaces.keys, { ...address.range(), limit: keysPerStep }).length === keysPerStep
-  if (!isLarge || batch.clusterVersion < clusterVersions.third) batch.deleteAll('keys', address)
+  if (!isLarge) batch.deleteAll('keys', address)
   else batch.setTimer(address.key(erasureTag), { dueAt: batch.now, delays: 0, isErasure: true })
 }
 

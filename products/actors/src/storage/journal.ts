@@ -1,10 +1,8 @@
 /** Stores the observations of a run, and reads its journal in format 4, 5 or both. Spec: docs/formats/actors-v5.md */
 
-import type { StoredState } from '../code.ts'
 import { digest } from '../digest.ts'
 import type { Observation, RunStart } from '../journal-types.ts'
 import { labelOf, type Outcome } from '../protocol.ts'
-import type { Batch } from './batch.ts'
 import { type ActorAddress, sequenceOf } from './keys.ts'
 import type { Records, Run, Stored } from './records.ts'
 
@@ -35,23 +33,6 @@ export function pagesOf(observations: readonly Observation[], valueBytesMax: num
     pages.push(text.slice(start, start + pageChars - Number(splitsPair)))
   }
   return pages
-}
-
-/** Stores what format 4 keeps of the code before an entry: its state and replies. Returns their size. */
-export function addFormat4(
-  batch: Batch,
-  key: Buffer,
-  state: StoredState | undefined,
-  observations: readonly Observation[],
-): number {
-  const replies = observations.filter((one) => one.kind === 'reply').sort((a, b) => a.call - b.call)
-  const calls = observations
-    .filter((one) => one.kind === 'call')
-    .map(({ callee }, index) => ({ callee, outcome: replies[index].outcome }))
-  if (state !== undefined || calls.length > 0) {
-    batch.put('observations', key, { version: state?.version, calls }, state?.text)
-  }
-  return (state?.text.length ?? 0) + JSON.stringify(calls).length
 }
 
 export function readJournal(records: Records, address: ActorAddress, id: string, run: Run): RunStart {
