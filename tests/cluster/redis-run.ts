@@ -9,7 +9,6 @@
 import assert from 'node:assert/strict'
 import { Random } from '@orbitkv/base'
 import { checkLists, type HistoryTransaction, type ListOperation } from '@orbitkv/checker'
-import { clusterVersions } from '@orbitkv/routing'
 import { injectFaults, type RunResult, SimulatedCluster, splitAtRandom } from '@orbitkv/simulation'
 import { transactionService } from '@orbitkv/transactions'
 import { type Command, ErrorReply, RedisClient, type Reply, serveRedis } from './simulated-redis.ts'
@@ -41,10 +40,6 @@ export async function redisRun(seed: number): Promise<RunResult> {
   const clients = Array.from({ length: clientCount }, () => new ListClient(cluster, history, values))
   const scenario = async (): Promise<undefined> => {
     await cluster.untilHealthy()
-    // A fault could otherwise keep the new cluster at a version that has no scripts across shards.
-    const routers = cluster.machines.flatMap(({ workers }) => workers.map(({ host }) => host.router))
-    while (compatible && routers.some((router) => router.clusterVersion < clusterVersions.fifth))
-      await cluster.clock.sleep(100)
     const endMs = cluster.clock.monotonic() + faultMs
     await Promise.all([
       injectFaults(cluster, faultMs),

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { KvSession } from '@orbitkv/kv'
-import { clusterVersions, routingErrors } from '@orbitkv/routing'
+import { routingErrors } from '@orbitkv/routing'
 import { RedisClient } from './simulated-redis.ts'
 import { keysOf, put, WideCalls } from './wide-calls.ts'
 
@@ -133,15 +133,5 @@ test('if only the taker cannot reach a shard, no gate is paused, and the snapsho
     })
     assert.deepEqual(await snapshotOf(wide), { token, isWhole: false })
     assert.deepEqual([...kinds], ['snapshot', 'look'])
-  })
-})
-
-test('before cluster version 7, a snapshot sends no new message, and says that it is not whole', async () => {
-  const wide = new WideCalls(3, { version: clusterVersions.sixth })
-  await wide.run(async () => {
-    onMessages(wide, (kind) => assert.fail(kind))
-    const token = await wide.kv((session) => session.snapshot({ gte: new Uint8Array(0) }))
-    for (const time of [undefined, wide.cluster.clock.now() + 1])
-      assert.deepEqual(await snapshotOf(wide, time), { token, isWhole: false })
   })
 })

@@ -7,7 +7,6 @@ import assert from 'node:assert/strict'
 import { KiB } from '@orbitkv/base'
 import { openLogEngine } from '@orbitkv/engine-log'
 import { type Condition, KvSession, kvService, type Mutation, parsePosition } from '@orbitkv/kv'
-import { clusterVersionMax } from '@orbitkv/routing'
 import type { Connection, Network } from '@orbitkv/runtime'
 import { type openLogStore, SimulatedCluster } from '@orbitkv/simulation'
 import { EngineStore, entriesWith, storeConfig } from '@orbitkv/store'
@@ -73,13 +72,12 @@ export class WideCalls {
       this.kv((session) => session.scan({ ...page, keyspace, index, range: entriesWith(Buffer.from(tag)) })),
   }
 
-  constructor(shards: number, { version = clusterVersionMax, compatible = false } = {}) {
+  constructor(shards: number, { compatible = false } = {}) {
     const cluster: SimulatedCluster = new SimulatedCluster({
       seed: 1,
       shards,
       linkMs: 1,
       isHeld: true,
-      node: { clusterVersionMax: version },
       services: [transactionService({ randomUint32: () => cluster.streams.ids.uint32() }), kvService()],
       openStore,
       onWorker: (worker) => serveRedis(cluster, worker, { compatible, clusterTimeoutMs: 10_000 }),

@@ -4,14 +4,13 @@
  * Clients append to up to six lists at once, race for the only key of a range, and race for unique values, which they also
  * move, keep and let expire. The appends must be strictly serializable, and every race must have at most one winner.
  * They also rewrite records that are about to expire or lose their lease (lifetimes.ts).
- * In every third seed one node never learns of cluster version 6, so the old and the new way of locking meet.
  */
 
 import assert from 'node:assert/strict'
 import { OrbitError, Random } from '@orbitkv/base'
 import { checkLists, type HistoryTransaction, type ListOperation } from '@orbitkv/checker'
 import { type Condition, type Entry, KvSession, kvService, type Mutation, parsePosition } from '@orbitkv/kv'
-import { clusterVersions, routingErrors } from '@orbitkv/routing'
+import { routingErrors } from '@orbitkv/routing'
 import type { ServiceDefinition, Shard } from '@orbitkv/shard'
 import { injectFaults, type RunningWorker, type RunResult, SimulatedCluster, splitAtRandom } from '@orbitkv/simulation'
 import { readPrepared, transactionService } from '@orbitkv/transactions'
@@ -44,7 +43,6 @@ export async function wideRun(seed: number, { shards }: { shards?: number } = {}
     missShare: random.pick([0, 0, 0.1]),
     onWorker: async (worker) => {
       disturbMessages(worker, random, mischief)
-      if (seed % 3 === 0 && worker.node.nodeId === 'n1') holdBackVersion(worker)
     },
   })
   const workload = new WideWorkload(cluster)
@@ -110,16 +108,6 @@ function disturbMessages({ host: { router }, process }: RunningWorker, random: R
     if (random.chance(6)) await process.sleep(random.below(30))
     return call(shard, service, request, options)
   }
-}
-
-function holdBackVersion({ host: { router } }: RunningWorker): void {
-  let version = router.clusterVersion
-  Object.defineProperty(router, 'clusterVersion', {
-    get: () => Math.min(version, clusterVersions.fifth),
-    set: (raised) => {
-      version = raised
-    },
-  })
 }
 
 class WideWorkload {

@@ -1,21 +1,19 @@
 /**
  * Prints what calls across shards cost in the simulator, and the rates of conflicting ones.
  *
- *   node tools/run.mjs tests/cluster/wide-table.ts [--version 5] [--compatible] [SHARDS...]
+ *   node tools/run.mjs tests/cluster/wide-table.ts [--compatible] [SHARDS...]
  */
 
 import { parseArgs } from 'node:util'
-import { clusterVersionMax } from '@orbitkv/routing'
 import { keysOf, put, WideCalls } from './wide-calls.ts'
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
-  options: { version: { type: 'string' }, compatible: { type: 'boolean', default: false } },
+  options: { compatible: { type: 'boolean', default: false } },
 })
-const options = { version: Number(values.version ?? clusterVersionMax), compatible: values.compatible }
 
 for (const shards of positionals.length > 0 ? positionals.map(Number) : [3, 30, 300]) {
-  const wide = new WideCalls(shards, options)
+  const wide = new WideCalls(shards, values)
   await wide.run(async () => {
     console.log(`\n| ${shards} shards | ms | syncs | logged | messages | sockets |\n|---|--:|--:|--:|--:|--:|`)
     for (const name of Object.keys(wide.calls))

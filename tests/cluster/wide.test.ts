@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Mutation } from '@orbitkv/kv'
-import { clusterVersions } from '@orbitkv/routing'
 import { entriesWith } from '@orbitkv/store'
 import { dependenciesOf } from '@orbitkv/transactions'
 import { type Cost, index, keysOf, keyspace, page, put, rangeOf, WideCalls } from './wide-calls.ts'
@@ -118,43 +117,36 @@ test('a unique put depends on the shards that it checked, so a restore cannot br
   })
 })
 
-for (const version of [clusterVersions.fifth, clusterVersions.sixth]) {
-  test(`in version ${version}, the expired holder of a unique value does not return under a leader with a slower clock`, async () => {
-    const wide = new WideCalls(3, { version })
-    const { cluster } = wide
-    await wide.run(async () => {
-      await wide.write([{ ...user('{b}former', 'v'), ttl: 300 } as Mutation])
-      const leader = cluster.leaderOf(0)!
-      leader.wallOffsetMs = 300
-      await wide.write([user('{a}next', 'v')])
-      await leader.stop()
-      const range = entriesWith(Buffer.from('v'))
-      const { entries } = await wide.kv((session) => session.scan({ ...page, keyspace, index, range }))
-      assert.deepEqual(
-        entries.map(({ key }) => Buffer.from(key).toString()),
-        ['v\0{a}next'],
-      )
-    })
+test('the expired holder of a unique value does not return under a leader with a slower clock', async () => {
+  const wide = new WideCalls(3)
+  const { cluster } = wide
+  await wide.run(async () => {
+    await wide.write([{ ...user('{b}former', 'v'), ttl: 300 } as Mutation])
+    const leader = cluster.leaderOf(0)!
+    leader.wallOffsetMs = 300
+    await wide.write([user('{a}next', 'v')])
+    await leader.stop()
+    const range = entriesWith(Buffer.from('v'))
+    const { entries } = await wide.kv((session) => session.scan({ ...page, keyspace, index, range }))
+    assert.deepEqual(
+      entries.map(({ key }) => Buffer.from(key).toString()),
+      ['v\0{a}next'],
+    )
   })
-}
+})
 
 test('conflicting transactions all finish, at least about as fast as when they wait at each shard in turn', async () => {
   const wide = new WideCalls(6)
   await wide.run(async () => {
-    let version: number
-    for (const { running } of wide.cluster.machines)
-      Object.defineProperty(running!.host.router, 'clusterVersion', { get: () => version, set() {} })
-    for (const keys of [
-      (caller: number) => [...keysOf(`own${caller}`, 2), 'hot'],
-      (caller: number) => [`own${caller}`, ...keysOf('hot', 8)],
-    ]) {
-      const rates = []
-      for (version of [clusterVersions.fifth, clusterVersions.sixth]) {
-        const counts = [0, 0, 0, 0]
-        rates.push(await wide.rateOf(4, (caller) => wide.write(keys(caller).map(put)).then(() => counts[caller]++)))
-        assert.ok(Math.max(...counts) <= 2 * Math.min(...counts), `some callers starve: ${counts}`)
-      }
-      assert.ok(rates[1] >= 0.9 * rates[0], `${rates}`)
+    // The rates are those that 0.10.0 reaches in this simulation at cluster version 5, where transactions do wait in turn.
+    for (const [rateInTurn, keys] of [
+      [175, (caller: number) => [...keysOf(`own${caller}`, 2), 'hot']],
+      [47, (caller: number) => [`own${caller}`, ...keysOf('hot', 8)]],
+    ] as const) {
+      const counts = [0, 0, 0, 0]
+      const rate = await wide.rateOf(4, (caller) => wide.write(keys(caller).map(put)).then(() => counts[caller]++))
+      assert.ok(Math.max(...counts) <= 2 * Math.min(...counts), `some callers starve: ${counts}`)
+      assert.ok(rate >= 0.9 * rateInTurn, `${rate}`)
     }
   })
 })

@@ -67,8 +67,8 @@ export const drilledFixes: Readonly<Record<string, readonly [DrilledCanary, ...E
   'new-leader-archives-nothing': [
     { drill: 'a new leader continues the archive from the log that it has kept', violation: /is missing/ },
     'restore/src/service.ts',
-    'router.clusterVersion >= clusterVersions.fifth',
-    'false',
+    'await archive.catchUp(signal)',
+    'return',
   ],
   'followers-keep-no-log': [
     { drill: 'a new leader continues the archive from the log that it has kept', violation: /is missing/ },

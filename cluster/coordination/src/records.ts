@@ -4,7 +4,7 @@
  * Writers copy the record they read, so fields that a newer release added survive an update by an older one.
  */
 
-import { clusterVersions, type SlotMapData } from '@orbitkv/routing'
+import type { SlotMapData } from '@orbitkv/routing'
 import type { Address } from '@orbitkv/runtime'
 import { coordinatorErrors } from './errors.ts'
 
@@ -175,8 +175,9 @@ export function bySplitProgress(a: ClusterRecord, b: ClusterRecord): number {
   return a.slots.version - b.slots.version || cancelled(a) - cancelled(b) || stage(a) - stage(b)
 }
 
+/** A record without a version is from a cluster that had yet to raise it. */
 export function versionOfCluster(cluster: ClusterRecord | undefined): number {
-  return cluster?.clusterVersion ?? clusterVersions.initial
+  return cluster?.clusterVersion ?? 1
 }
 
 const comparisons: { readonly [K in Kind]?: (found: Records[K], known: Records[K]) => boolean } = {

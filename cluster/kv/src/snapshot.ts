@@ -3,7 +3,7 @@
  * each shard names by itself. So a snapshot fails only if a shard cannot name one. See docs/decisions/snapshots.md.
  */
 
-import { clusterVersions, type Router, type SlotMap } from '@orbitkv/routing'
+import type { Router, SlotMap } from '@orbitkv/routing'
 import { type SlotRevisions, wholeStateBefore, wholeStateNow } from '@orbitkv/transactions'
 
 export type Revisions = readonly [map: SlotMap, byShard: ReadonlyMap<number, number>]
@@ -22,7 +22,7 @@ interface ChosenState {
   readonly isWhole: boolean
 }
 
-/** Clients of 0.8.0 and earlier may name no timeout, and then give up an attempt after five seconds. */
+/** For a caller that names no timeout. */
 const searchMsDefault = 4000
 const searchMsMax = 10_000
 /** The share of the search after which the shards are also asked separately, so that an answer is ready at its end. */
@@ -30,13 +30,10 @@ const fallbackShare = 0.25
 
 export async function takeSnapshot(router: Router, request: SnapshotRequest): Promise<ChosenState> {
   const { slot, time, timeoutMs, separately } = request
-  const isUpgraded = (): boolean => router.clusterVersion >= clusterVersions.seventh
-  if (isUpgraded() && time === undefined && slot === undefined && router.slots.shards.length > 1)
-    return presentState(router, request)
+  if (time === undefined && slot === undefined && router.slots.shards.length > 1) return presentState(router, request)
   const startedMs = router.clock.monotonic()
   const [map, revisions] = await separately(timeoutMs)
-  if (revisions.size === 1 || !isUpgraded())
-    return { position: positionOf(map, revisions), isWhole: revisions.size === 1 }
+  if (revisions.size === 1) return { position: positionOf(map, revisions), isWhole: true }
   const leftMs = timeoutMs && Math.max(1, Math.floor(startedMs + timeoutMs - router.clock.monotonic()))
   // This node has just joined, or the only shard has just been split.
   if (time === undefined) return presentState(router, { ...request, timeoutMs: leftMs })

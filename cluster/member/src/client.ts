@@ -1,11 +1,10 @@
 /** A cluster as seen by a node or by an administrator: its records, the planned placement, and calls to its nodes. */
 
-import { type ClusterRecord, Metadata, type ShardRecord, versionOfCluster } from '@orbitkv/coordination'
+import { type ClusterRecord, Metadata, type ShardRecord } from '@orbitkv/coordination'
 import { place } from '@orbitkv/placement'
 import { type CallReplica, nodeOf, votersOf } from '@orbitkv/replication'
 import {
   type Call,
-  clusterVersions,
   type Endpoint,
   endpointName,
   type Reply,
@@ -36,11 +35,7 @@ export class ClusterClient {
     this.#options = options
     this.clock = options.clock
     this.metadata = new Metadata(options.coordinator)
-    this.peers = new Peers({
-      ...options,
-      timeoutMs: options.electionTimeoutMs,
-      clusterVersion: () => versionOfCluster(this.metadata.cluster),
-    })
+    this.peers = new Peers({ ...options, timeoutMs: options.electionTimeoutMs })
     this.metadata.onChange((keys) => {
       // Most changes are to the records of shards that are already planned, or to counters, and cannot affect the plan.
       const keepsPlan = (key: string): boolean => key.startsWith('counters/') || this.#plan.has(shardOfKey(key) ?? -1)
@@ -60,11 +55,9 @@ export class ClusterClient {
     if (this.#isPlanChecked) return this.#plan
     const { slots, replicas, seed } = this.config
     const all = [...this.metadata.all('nodes').values()]
-    // All nodes must compute the same plan, and a node of cluster version 1 ignores worker counts.
-    const heedsWorkers = versionOfCluster(this.config) >= clusterVersions.second
     const nodes = all
       .filter(({ id, state, lost }) => state === 'active' && !lost && !isOutdated(this.metadata, id))
-      .map(({ id, zone, endpoints }) => ({ id, zone, workers: heedsWorkers ? workerCountOf(endpoints) : 1 }))
+      .map(({ id, zone, endpoints }) => ({ id, zone, workers: workerCountOf(endpoints) }))
     const shards = new Set([
       ...slots.ranges.map(({ shard }) => shard),
       ...(seed?.shards ?? []),

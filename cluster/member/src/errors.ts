@@ -16,6 +16,10 @@ export const clusterErrors = defineErrors('cluster', {
     retry: 'no',
     text: 'the cluster is at version {version}, and this release knows only version {known}; upgrade this node',
   },
+  older_node_running: {
+    retry: 'later',
+    text: 'node {node} runs a release before 0.10.0, which cannot serve beside this one; stop all nodes and then start them with this release, or upgrade to 0.10.0 first',
+  },
   cannot_seed: {
     retry: 'no',
     text: '{path} is beside a standalone store, which only the first node of a new cluster may have; join with an empty data directory, or keep the data by starting first under a new cluster.name',

@@ -64,9 +64,9 @@ export class GuardedClock implements Clock {
     this.state = 'checked'
   }
 
-  /** Starts to trust the system clock, unless it is known to be wrong and the node has peers. */
-  standAlone(hasPeers: boolean): void {
-    if (!hasPeers || this.offsetMs === 0) this.state = 'alone'
+  /** Starts to trust the system clock, since the node has no peers. */
+  standAlone(): void {
+    this.state = 'alone'
   }
 
   /** Ends the `alone` state once the node has peers that can check its clock. */

@@ -9,7 +9,8 @@
  * 1. A directory belongs to one cluster for good, and its records in node.json never go back.
  * 2. A node registers only a directory identity that is durable.
  * 3. The node uses a cluster version only once node.json has it, and knows every version that it uses.
- * 4. Only worker 0 registers and writes node.json. The others follow the coordinator's records.
+ * 4. The node has joined only once the coordinator and node.json have `clusterVersionMin` or a later version.
+ * 5. Only worker 0 registers and writes node.json. The others follow the coordinator's records.
  */
 
 import { assert, hasCode, Mutex, OrbitError, second } from '@orbitkv/base'
@@ -23,7 +24,7 @@ import {
   versionOfCluster,
 } from '@orbitkv/coordination'
 import { readStateFile, restoreStateFile, writeStateFile } from '@orbitkv/replication'
-import { clusterVersionMax, clusterVersions, SlotMap } from '@orbitkv/routing'
+import { clusterVersionMax, SlotMap } from '@orbitkv/routing'
 import { every } from '@orbitkv/runtime'
 import type { Peer } from '@orbitkv/transport'
 import { assertCanHold } from './capacity.ts'
@@ -32,7 +33,7 @@ import { clusterErrors } from './errors.ts'
 import { nextRun } from './health/crashes.ts'
 import { NodeView } from './node-view.ts'
 import type { NodeOptions } from './options.ts'
-import { firstVersionFor, raiseVersion } from './version.ts'
+import { migrateVersion, raiseVersion } from './version.ts'
 import type { Workers } from './workers.ts'
 
 export interface NodeState {
@@ -44,6 +45,8 @@ export interface NodeState {
 }
 
 const renewalsPerLease = 5
+/** These blame another process, which may have ended and left only its lease. */
+const leaseCodes = ['cluster.duplicate_node', 'cluster.older_node_running']
 /** A watch can stall without breaking, so every so many renewals the node lists the changes and restarts it. */
 const renewalsPerWatch = 10
 /** A node that is opening its replicas says so this often, or four times in `replaceAfterMs`. */
@@ -190,7 +193,7 @@ export class Membership {
   }
 
   /**
-   * Creates or joins the cluster. Retries while the coordinator is down or the id's last lease has yet to expire. Worker 0
+   * Creates or joins the cluster. Retries while the coordinator is down or a stopped node's lease has yet to expire. Worker 0
    * runs `checkDirectory` before it lets the others join.
    */
   async join(
@@ -201,13 +204,13 @@ export class Membership {
     const { clock, joinTimeoutMs } = this.#options
     if (!this.#isRegistrar) await this.#workers.untilJoined(signal)
     const startedMs = clock.monotonic()
-    let duplicates = 0
+    let refusals = 0
     this.#endpoints = endpoints
     for (;;) {
       try {
         return await (this.#isRegistrar ? this.#tryJoin(checkDirectory) : this.#tryFollow())
       } catch (error) {
-        if (hasCode(error, 'cluster.duplicate_node') && ++duplicates > renewalsPerLease + 3) throw error
+        if (leaseCodes.some((code) => hasCode(error, code)) && ++refusals > renewalsPerLease + 3) throw error
         const isTransient = error instanceof OrbitError && error.retry === 'later'
         if (!isTransient || signal?.aborted || clock.monotonic() - startedMs > joinTimeoutMs) throw error
         this.#onError(error)
@@ -248,7 +251,7 @@ export class Membership {
     if (this.#lease === undefined || !this.#client.isLive(this.state.node)) await this.#claimId()
     await this.#register()
     await this.#markLostNodes()
-    if (this.#isWriter) await this.#raiseVersion()
+    if (this.#isWriter) this.#reportVersion(await raiseVersion(this.#client.metadata))
     if (this.#client.metadata.all('nodes') !== this.#saved.nodes) this.#saveInBackground()
   }
 
@@ -329,12 +332,13 @@ export class Membership {
     if (seed !== undefined && config.seed?.directory !== this.state.directory) throw clusterErrors.cannot_seed({ path })
     this.#bindTo(config.id)
     await this.#claimId()
+    this.#reportVersion(await migrateVersion(metadata))
     await this.#save()
     await checkDirectory()
     this.#run ??= nextRun(metadata.get('nodes', this.state.node)?.run, this.#options.clock.now())
     await this.#register()
-    // If this is the last node to join or be upgraded, it raises the version without waiting for a renewal.
-    await this.#raiseVersion()
+    // If this is the last node to be upgraded, it raises the version without waiting for a renewal.
+    this.#reportVersion(await raiseVersion(metadata))
     await this.#save()
     this.#workers.state.clusterVersion = this.#options.host.router.clusterVersion
     this.isConnected = true
@@ -369,15 +373,14 @@ export class Membership {
     }
     // The cluster record may name this directory as its seed, so its identity must be durable first.
     await writeStateFile(storage.disk, this.#path, this.state)
-    const slots = (seed?.slots ?? SlotMap.even(initial.shards)).toJSON()
     await this.#client.metadata.swap('cluster', 'config', undefined, {
       id: this.#client.newId(),
       size: initial.size,
       replicas: Math.min(initial.replicas, initial.size),
-      slots,
-      clusterVersion: firstVersionFor(slots),
+      slots: (seed?.slots ?? SlotMap.even(initial.shards)).toJSON(),
+      clusterVersion: this.#versionMax,
       seed: seed && { directory: this.state.directory, shards: seed.shards },
-      readLeases: this.#versionMax >= clusterVersions.second,
+      readLeases: true,
     })
   }
 
@@ -433,8 +436,7 @@ export class Membership {
     return first === this.state.node
   }
 
-  async #raiseVersion(): Promise<void> {
-    const version = await raiseVersion(this.#client.metadata)
+  #reportVersion(version: number | undefined): void {
     if (version !== undefined) this.#options.report('info', "raised the cluster's version", { version })
   }
 

@@ -17,7 +17,7 @@ import {
   replicaMethods,
   replicationErrors,
 } from '@orbitkv/replication'
-import { type Call, clusterVersions, type Endpoint, type Locator, routingErrors, SlotMap } from '@orbitkv/routing'
+import { type Call, type Endpoint, type Locator, routingErrors, SlotMap } from '@orbitkv/routing'
 import { type Connection, every, type Timer } from '@orbitkv/runtime'
 import { loadAndRun, readOwnership } from '@orbitkv/shard'
 import { serveCopies } from './admin/copies.ts'
@@ -104,11 +104,7 @@ export class ClusterNode implements Locator {
       direct: given.coordinator,
       clock: given.clock,
       peers: () => this.client.peers,
-      candidates: () =>
-        given.host.router.clusterVersion < clusterVersions.second
-          ? []
-          : this.#membership.neighbours().filter(({ node }) => this.#watch.answers(node!)),
-      clusterVersion: () => given.host.router.clusterVersion,
+      candidates: () => this.#membership.neighbours().filter(({ node }) => this.#watch.answers(node!)),
       patienceMs,
       report: given.report,
     })
@@ -565,7 +561,6 @@ export class ClusterNode implements Locator {
       report: (level, event, fields) => report(level, event, { shard, ...fields }),
       onError: (error) => this.#warn(error),
       nodeObstacle: (fence) => this.health.obstacle(shard, fence),
-      unreachable: () => this.#watch.uncalled,
       wantsLease: () => this.#options.readLeases ?? this.client.metadata.cluster?.readLeases === true,
       isBusy: (node) => this.client.isBusy(node, shard),
     }

@@ -101,7 +101,7 @@ export interface NodeOptions extends ClientOptions {
   readonly split?: SplitThresholds | undefined
   /** Whether its leaders take read leases. Default: yes, unless the cluster was created at version 1. */
   readonly readLeases?: boolean | undefined
-  /** Default: the newest. A simulation lowers it to stand for an older release. */
+  /** Default: the newest. A simulation lowers it to stand for the last release. */
   readonly clusterVersionMax?: number | undefined
   readonly report: Report
   /** The node was removed or its id was taken, and it must stop. */

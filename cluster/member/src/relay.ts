@@ -10,7 +10,6 @@
 import { hasCode, messageOf } from '@orbitkv/base'
 import { type Coordinator, coordinatorErrors, type Entry, type Listing, type Swap } from '@orbitkv/coordination'
 import type { Report } from '@orbitkv/replication'
-import { clusterVersions } from '@orbitkv/routing'
 import { awaited, type Clock } from '@orbitkv/runtime'
 import type { Peer, Peers } from '@orbitkv/transport'
 import { waitFor } from './election.ts'
@@ -30,7 +29,6 @@ export interface RelayOptions {
   readonly peers: () => Peers
   /** The peers that answer probes and can relay. */
   readonly candidates: () => readonly Peer[]
-  readonly clusterVersion: () => number
   /** How long the coordinator may be silent before a peer is asked too. Well below the lifetime of a lease. */
   readonly patienceMs: number
   readonly report: Report
@@ -151,7 +149,6 @@ export class RelayedCoordinator implements Coordinator {
 
   #call<Result>(via: Peer | undefined, request: Request): Promise<Result> {
     if (via === undefined) return this.#callDirect(request) as Promise<Result>
-    if (request[0] === 'list' && this.#options.clusterVersion() < clusterVersions.third) request = ['list']
     return this.#options
       .peers()
       .call<Result>(via, method, request)

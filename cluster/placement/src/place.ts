@@ -63,7 +63,7 @@ export function place(
   const workerCount = nodes.reduce((sum, { workers = 1 }) => sum + workers, 0)
   if (workerCount > nodes.length) {
     chooseLeaders(chosen, shards.length / workerCount, workerOf)
-    // Older releases also compute the plan of a cluster with few shards, so that plan must not change.
+    // Nodes of 0.10.0 also compute the plan of a cluster with few shards, so that plan must not change.
     if (shards.some((shard) => shard >= earlyShardCountMax && shard < serviceShardMin)) employWorkers(chosen, loads)
   }
   return new Map(Array.from(chosen, ([shard, own]) => [shard, own.map(({ id }) => id)]))

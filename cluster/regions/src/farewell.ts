@@ -6,11 +6,10 @@
  * that standby first, or else leave those revisions to it.
  */
 
-import { hasCode, second } from '@orbitkv/base'
+import { second } from '@orbitkv/base'
 import { type ClusterNode, waitFor } from '@orbitkv/cluster'
-import { type ShardRecord, versionOfCluster } from '@orbitkv/coordination'
+import type { ShardRecord } from '@orbitkv/coordination'
 import { isQuorum, nodeOf, votersOf } from '@orbitkv/replication'
-import { clusterVersions } from '@orbitkv/routing'
 import { type Address, awaited, type Clock } from '@orbitkv/runtime'
 import type { Peers } from '@orbitkv/transport'
 import { type Farewell, type Handlers, type Methods, readRegion } from './protocol.ts'
@@ -70,8 +69,7 @@ export class Farewells {
   }
 
   readonly #answer: Handlers['region.farewell'] = ({ listener, waits }) => {
-    const { config, clock } = this.#node.client
-    if (versionOfCluster(config) < clusterVersions.fifth) return 'unknown'
+    const { clock } = this.#node.client
     if (this.#farewell !== undefined || !waits) return this.#farewell ?? 'running'
     return new Promise((resolve) => {
       const answer = (value: Answer): void => {
@@ -160,7 +158,7 @@ export class FarewellListener {
     this.#clock = clock
   }
 
-  /** Undefined if the primary runs a release that sends none. */
+  /** Undefined if the primary sends none, as a cluster of 0.10.0 does until its version has risen. */
   get heard(): Farewell[] | undefined {
     return this.#isSupported ? [...this.#heard.values()] : undefined
   }
@@ -169,7 +167,7 @@ export class FarewellListener {
     for (let waits = false; isWanted(); ) {
       const answer: Answer | undefined = await this.#peers
         .call<Answer>(address, 'region.farewell', { listener, waits })
-        .catch((error: unknown) => (hasCode(error, 'peer.no_such_method') ? 'unknown' : undefined))
+        .catch(() => undefined)
       if (answer !== undefined) this.#isSupported = answer !== 'unknown'
       if (typeof answer === 'object') this.#heard.set(address, answer)
       // A node that still runs may get a majority again, so only what is said from now on counts.

@@ -12,7 +12,7 @@ export interface Answer {
 }
 
 export const pollMs = 50
-/** How long the replicas read for themselves after a poll has failed, as it does below cluster version 4. */
+/** How long the replicas read for themselves after a poll has failed. */
 const retryMs = 5 * second
 const unchanged: ReadReply = { kind: 'log', batches: undefined, isCaughtUp: true }
 

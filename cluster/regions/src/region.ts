@@ -1,7 +1,8 @@
 /** The region logic of one worker of a cluster node, in any role. Create it before the node joins, and start it once the node serves. */
 
 import { AssertionError, formatDuration, hasCode, messageOf } from '@orbitkv/base'
-import { type ClientOptions, type ClusterNode, firstVersionFor, type NodeOptions } from '@orbitkv/cluster'
+import type { ClientOptions, ClusterNode, NodeOptions } from '@orbitkv/cluster'
+import { clusterVersionMax } from '@orbitkv/routing'
 import type { Address } from '@orbitkv/runtime'
 import { regionErrors } from './errors.ts'
 import { Farewells } from './farewell.ts'
@@ -182,7 +183,7 @@ export class Region {
       size: initial.size,
       replicas: Math.min(initial.replicas, initial.size),
       slots: primary.slots,
-      clusterVersion: firstVersionFor(primary.slots),
+      clusterVersion: clusterVersionMax,
       seed: seedOf(primary),
       // A promotion must not change what strong reads cost or assume.
       readLeases: primary.readLeases,

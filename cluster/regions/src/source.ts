@@ -6,10 +6,9 @@
 
 import { AssertionError, hasCode, KiB, MiB, minute } from '@orbitkv/base'
 import { type ClusterNode, type StandbyCopy, standbyCopyMethod, waitFor } from '@orbitkv/cluster'
-import { versionOfCluster } from '@orbitkv/coordination'
 import { type LogSnapshot, readHistories, retryCold } from '@orbitkv/engine'
 import { commonPosition, nodeOf } from '@orbitkv/replication'
-import { clusterVersions, routingErrors, serviceShardMin } from '@orbitkv/routing'
+import { routingErrors, serviceShardMin } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import { regionErrors } from './errors.ts'
@@ -79,8 +78,6 @@ export class Source {
     'region.poll': ({ origin, ends }) => {
       const { client } = this.#node
       if (readRegion(client).origin !== origin) throw regionErrors.wrong_primary({ problem: 'has other data' })
-      if (versionOfCluster(client.config) < clusterVersions.fourth)
-        throw routingErrors.unavailable({ shard: ends[0][0] })
       return this.#poll(ends)
     },
     'region.chunk': (request) => {
@@ -112,12 +109,7 @@ export class Source {
       ([[shard]]) => shard,
       (ends) => this.#pollLeaders(ends),
     )
-    // A transfer id from cluster version 1 names no shard. Such a call is only forwarded, which any worker can do.
-    workers.handleShard(
-      'region.chunk',
-      ({ transfer }) => Number(/^(\d+)\//.exec(transfer)?.[1] ?? 0),
-      handlers['region.chunk'],
-    )
+    workers.handleShard('region.chunk', ({ transfer }) => Number.parseInt(transfer, 10), handlers['region.chunk'])
   }
 
   async stop(): Promise<void> {

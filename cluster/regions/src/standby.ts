@@ -7,7 +7,7 @@
 import { Mutex, second } from '@orbitkv/base'
 import type { ClusterNode, NodeOptions } from '@orbitkv/cluster'
 import { nodeOf } from '@orbitkv/replication'
-import { type Call, clusterVersions, type Endpoint, type Locator, routingErrors, type SlotMap } from '@orbitkv/routing'
+import { type Call, type Endpoint, type Locator, routingErrors, type SlotMap } from '@orbitkv/routing'
 import { regionErrors } from './errors.ts'
 import { IdlePoll } from './idle-poll.ts'
 import type { PrimaryLink } from './primary-link.ts'
@@ -182,8 +182,7 @@ export class Standby implements Locator {
 
   /** One more round follows the last that published something, since only then do the reports show a finished split. */
   async #isRoundDue(): Promise<boolean> {
-    const { host, clock } = this.#options
-    if (host.router.clusterVersion < clusterVersions.fourth) return true
+    const { clock } = this.#options
     const pending = await callAll(this.#node.client, 'region.pending')
     const isIdle = [...pending.values()].every((shards) => shards.length === 0)
     if (isIdle && clock.monotonic() < this.#idleUntilMs) return false

@@ -6,12 +6,11 @@
  */
 
 import { decodeShipped } from '@orbitkv/log'
-import { clusterVersions } from '@orbitkv/routing'
 import type { ReplicaLog } from '@orbitkv/store'
 import { compareEntries, epochAt, type LogHead } from './core/epochs.ts'
 import { nodeOf, votersOf } from './core/quorum.ts'
 import type { State } from './directory.ts'
-import type { CallReplica, ReplicaContext, ReplicaStatus } from './protocol.ts'
+import type { CallReplica, ReplicaStatus } from './protocol.ts'
 
 /** The replica cannot be fenced during a call, so a long catch-up is spread over several calls. */
 const stepsMax = 64
@@ -41,13 +40,11 @@ export async function catchUp(log: ReplicaLog, source: LogHead, call: CallReplic
   await log.sync()
 }
 
-/** The other voters that are damaged. Empty below cluster version 2, which added the calls that read from them. */
+/** The other voters that are damaged. */
 export function damagedPeers(
-  { host }: ReplicaContext,
   { id, fence }: Pick<State, 'id' | 'fence'>,
   statuses: readonly ReplicaStatus[],
 ): ReplicaStatus[] {
-  if (host.router.clusterVersion < clusterVersions.second) return []
   const others = votersOf(fence).filter((voter) => voter !== id)
   return statuses.filter(({ head }) => head.damage !== undefined && others.includes(head.replica))
 }

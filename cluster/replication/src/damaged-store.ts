@@ -15,7 +15,6 @@ import {
   type Steps,
   surveyLog,
 } from '@orbitkv/log'
-import { clusterVersions } from '@orbitkv/routing'
 import type { Entry } from './core/epochs.ts'
 import { nodeOf, type ReplicaId } from './core/quorum.ts'
 import type { ReplicaContext } from './protocol.ts'
@@ -127,9 +126,8 @@ export class DamagedStore {
 
   /** Fills the holes in the log from these replicas. Returns `beyond-help` if all of them answered and holes remain. */
   async patchLog(replicas: readonly ReplicaId[]): Promise<'patched' | 'incomplete' | 'beyond-help'> {
-    const { storage, host, call, node: self, report } = this.#context
-    const others =
-      host.router.clusterVersion >= clusterVersions.second ? replicas.filter((id) => nodeOf(id) !== self) : []
+    const { storage, call, node: self, report } = this.#context
+    const others = replicas.filter((id) => nodeOf(id) !== self)
     const answering = new Set(others)
     const fetch = async (position: number): Promise<BatchCopy[]> => {
       const calls = Array.from(answering, (id) =>

@@ -2,7 +2,6 @@
 
 import { assert, MiB } from '@orbitkv/base'
 import type { EncodedBatches } from '@orbitkv/engine'
-import { clusterVersions } from '@orbitkv/routing'
 import type { AckLevel, CommitPolicy, ReplicaLog } from '@orbitkv/store'
 import { Activity, dormantTicks } from './core/dormancy.ts'
 import { epochAt, type Fence } from './core/epochs.ts'
@@ -147,8 +146,8 @@ export class Leader implements CommitPolicy, Source {
   }
 
   tick(): void {
-    const { shard, tickMs, host } = this.#context
-    this.#activity.tick(this.progress.isIdle && host.router.clusterVersion >= clusterVersions.sixth)
+    const { shard, tickMs } = this.#context
+    this.#activity.tick(this.progress.isIdle)
     for (const { reply, level } of this.progress.tick()) {
       reply(replicationErrors.not_acknowledged({ shard, level, timeoutMs: replyTicksMax * tickMs }))
     }
@@ -179,9 +178,7 @@ export class Leader implements CommitPolicy, Source {
     if (this.#isStopped) return
     const { progress } = this
     progress.startRound()
-    const { host } = this.#context
-    // A node of cluster version 1 confirms rounds without holding its vote back.
-    if (host.router.clusterVersion >= clusterVersions.second) this.#lease?.startRound(progress.round, this.#nowMs)
+    this.#lease?.startRound(progress.round, this.#nowMs)
     // The only voter confirms a round by itself.
     this.#lease?.confirm(progress.confirmed)
     this.roundHead = this.log.head

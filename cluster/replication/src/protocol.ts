@@ -19,8 +19,6 @@ export interface ReplicaStatus {
   /** The replica has entered the epoch of its fence, and may still be appointed its leader. */
   readonly isCandidate?: boolean | undefined
   readonly isDiskFull?: boolean | undefined
-  /** The nodes that the replica's worker has failed to call for some time. Only older releases read this field. */
-  readonly unreachable?: readonly string[] | undefined
   /** Present on the leader. */
   readonly followers: readonly FollowerStatus[] | undefined
 }
@@ -178,8 +176,6 @@ export interface ReplicaContext {
   readonly newId: () => string
   /** Why this node should not lead the shard now, given its voters. */
   readonly nodeObstacle?: ((fence: Fence) => string | undefined) | undefined
-  /** The nodes that this worker has failed to call for some time. */
-  readonly unreachable?: (() => readonly string[]) | undefined
   /** Whether a leader should take a read lease. Asked once for each epoch. */
   readonly wantsLease?: (() => boolean) | undefined
   /** Whether a node has announced work that keeps it from answering now. */

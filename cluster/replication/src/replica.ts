@@ -161,7 +161,7 @@ export class Replica implements ReplicaProtocol {
 
   /** While there is no leader, takes the end of the log from each damaged voter that is ahead. */
   async catchUpWithDamaged(voters: readonly ReplicaStatus[] = []): Promise<void> {
-    for (const { head, fence } of damagedPeers(this.#context, this.#directory, voters)) {
+    for (const { head, fence } of damagedPeers(this.#directory, voters)) {
       await this.#mutex.run(async () => {
         if (this.activeLeader !== undefined || compareEntries(head, this.#lastEntry()) <= 0) return
         if (head.epoch > this.epoch) await this.#raiseFence(fence)
@@ -301,7 +301,6 @@ export class Replica implements ReplicaProtocol {
       hasLeader: this.activeLeader !== undefined,
       isCandidate: this.#candidacy !== undefined,
       isDiskFull: this.isDiskFull,
-      unreachable: this.#context.unreachable?.(),
       followers: this.#leader?.followers,
     }
   }
@@ -482,7 +481,7 @@ export class Replica implements ReplicaProtocol {
     const damaged = this.#damaged
     if (damaged === undefined) return
     const outcome = await damaged.patchLog(votersOf(fence))
-    const searchable = damagedPeers(this.#context, this.#directory, voters).map(({ head }) => nodeOf(head.replica))
+    const searchable = damagedPeers(this.#directory, voters).map(({ head }) => nodeOf(head.replica))
     const isPatched = outcome === 'patched' || (await damaged.patchSorted(searchable))
     // The batches after a hole are dropped only if a leader exists or no voter can fill the hole.
     const mayCut = damaged.mayBeTorn && (hasLeader || outcome === 'beyond-help')

@@ -7,7 +7,6 @@
 
 import { assert, hasCode, MiB, type OrbitError } from '@orbitkv/base'
 import { type EncodedBatches, Loads, type LogSnapshot, missed } from '@orbitkv/engine'
-import { clusterVersions } from '@orbitkv/routing'
 import type { UpkeepJob } from '@orbitkv/runtime'
 import type { ReplicaLog } from '@orbitkv/store'
 import type { Fence } from './core/epochs.ts'
@@ -245,8 +244,8 @@ export class Sender {
    * Returns false if heartbeats are not merged.
    */
   #addBeat(session: Session, isDormant: boolean): boolean {
-    const { heartbeats, host, shard } = this.#context
-    if (heartbeats === undefined || host.router.clusterVersion < clusterVersions.third) return false
+    const { heartbeats, shard } = this.#context
+    if (heartbeats === undefined) return false
     const { round } = this.#source.progress
     const isWanted = (): boolean => session === this.#session
     const onError = (error: unknown): void => this.#fail(session, error)

@@ -21,7 +21,7 @@ import {
 } from '@orbitkv/backup'
 import { hour, messageOf, minute, OrbitError } from '@orbitkv/base'
 import type { FilesHold } from '@orbitkv/engine'
-import { clusterVersions, type Router, serviceShardMin } from '@orbitkv/routing'
+import { type Router, serviceShardMin } from '@orbitkv/routing'
 import type { Disk, Log, LogLevel, Timer } from '@orbitkv/runtime'
 import { type BackedUp, backupServiceName, type Service, type Shard } from '@orbitkv/shard'
 import { findBrokenPath } from './evidence.ts'
@@ -148,15 +148,13 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
   }
 
   async #continueArchive(archive: ShardArchive, cycle = 1): Promise<void> {
-    const { clock, router } = this.shard
+    const { clock } = this.shard
     const { signal } = this.#recording
     try {
-      if (router.clusterVersion >= clusterVersions.fifth) {
-        // The target may not list this cycle's log yet.
-        const { revision, time } = ArchiveProgress.of(this.shard)
-        await archive.catchUp(signal)
-        if (cycle % cyclesPerCheck === 0 && time > 0) await this.#checkPath(archive, revision)
-      }
+      // The target may not list this cycle's log yet.
+      const { revision, time } = ArchiveProgress.of(this.shard)
+      await archive.catchUp(signal)
+      if (cycle % cyclesPerCheck === 0 && time > 0) await this.#checkPath(archive, revision)
     } catch (error) {
       if (signal.aborted) return
       if (error instanceof OrbitError) this.#onEvent({ kind: 'failed', error })
@@ -212,7 +210,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
       ? store.holdFiles()
       : holdShard(id, store, router.slots))
     const progress = ArchiveProgress.of(this.shard)
-    const canAskOthers = this.shard.epoch > 0 && router.clusterVersion >= clusterVersions.fifth
+    const canAskOthers = this.shard.epoch > 0
     if (canAskOthers && progress.time === 0 && hold.shardState?.needs.length) progress.awaitedTime = hold.oldest.time
     try {
       const now = this.shard.clock.now()

@@ -7,7 +7,7 @@
 
 import { type BackupConfig, CheckPace, historyOf } from '@orbitkv/backup'
 import { hasCode, minute, OrbitError, second } from '@orbitkv/base'
-import { clusterVersions, serviceShardMin } from '@orbitkv/routing'
+import { serviceShardMin } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import { historiesOf, type Service, type ServiceDefinition, type Shard, unarchivedLogName } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
@@ -120,8 +120,8 @@ export function unarchivedLogService(
 }
 
 /** A standby's replicas are in epoch 0, and have no leader. */
-function keepsNoLog({ epoch, router }: Pick<Shard, 'epoch' | 'router'>): boolean {
-  return epoch === 0 || router.clusterVersion < clusterVersions.fifth
+function keepsNoLog({ epoch }: Pick<Shard, 'epoch'>): boolean {
+  return epoch === 0
 }
 
 export class UnarchivedLog implements Service<RetentionRequest | undefined> {

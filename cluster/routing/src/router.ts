@@ -7,7 +7,7 @@
 import { backoffMs, type Eventually, hasCode, type OrbitError, orRejected } from '@orbitkv/base'
 import { awaited, type Clock } from '@orbitkv/runtime'
 import type { Acknowledgement, Call, Consistency, Locator, Reply } from './call.ts'
-import { clusterVersionMax, clusterVersions } from './cluster-version.ts'
+import { clusterVersionMax } from './cluster-version.ts'
 import { routingErrors } from './errors.ts'
 import type { Job } from './job.ts'
 import { CallOrigin } from './origin.ts'
@@ -115,7 +115,7 @@ export class Router {
   #callOf(shard: number, service: string, request: unknown, options: CallOptions): Call {
     const { consistency = 'strong', minRevision = 0, acknowledgement = 'quorum', slots } = options
     const { origin = CallOrigin.current } = options
-    const isTimed = options.isTimed || (origin !== undefined && this.clusterVersion >= clusterVersions.third)
+    const isTimed = options.isTimed || origin !== undefined
     return isTimed
       ? { shard, service, request, consistency, minRevision, acknowledgement, slots, isTimed }
       : { shard, service, request, consistency, minRevision, acknowledgement, slots }

@@ -5,7 +5,7 @@ import { type SlotRange, slotCount, slotOf, slotsOfShard } from './slots.ts'
 
 /** The most shards that own slots in a cluster. Their ids count from 0, without gaps. */
 export const shardCountMax = 4096
-/** The most shards that own slots before cluster version 3. */
+/** The most shards that a new cluster gets for balance alone. Placement has a further step beyond this many. */
 export const earlyShardCountMax = 1024
 /** Shards from this id on own no slots: each belongs to one service. */
 export const serviceShardMin = 0x8000

@@ -2,54 +2,17 @@
 
 import assert from 'node:assert/strict'
 import { mock, test } from 'node:test'
-import { hasCode, Random } from '@orbitkv/base'
+import { Random } from '@orbitkv/base'
 import { requestSplit } from '@orbitkv/cluster'
 import { Metadata } from '@orbitkv/coordination'
 import { Loads } from '@orbitkv/engine'
-import { clusterVersions, SlotMap } from '@orbitkv/routing'
+import { SlotMap } from '@orbitkv/routing'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { SimulatedCluster } from './cluster.ts'
 import { SimulatedCoordinator } from './coordinator.ts'
 import './dormant-suite.ts'
 import type { Machine } from './machine.ts'
 import { put, scenario, scenarios, until } from './scenario-suite.ts'
-
-/** The calls between workers in two idle seconds, by method. */
-async function idleCalls({ machines, clock }: SimulatedCluster): Promise<Map<string, unknown[][]>> {
-  const peers = machines.flatMap(({ workers }) => workers.map(({ node }) => node.client.peers))
-  const spies = peers.flatMap((one) => [mock.method(one, 'call'), mock.method(one, 'append')])
-  await clock.sleep(2000)
-  const calls = spies.flatMap((spy) => spy.mock.calls.map((call): unknown[] => call.arguments))
-  return Map.groupBy(calls, ([, method]) => (typeof method === 'string' ? method : 'append'))
-}
-
-scenario(
-  'before cluster version 6, idle shards add nothing to the heartbeats, and keep their leases and commit positions',
-  async (cluster, leader) => {
-    await cluster.clock.sleep(4000)
-    await put(leader, ['a', 'b', 'c'])
-    await cluster.clock.sleep(500)
-    const calls = await idleCalls(cluster)
-    assert.deepEqual([...calls.keys()].sort(), ['echo', 'heartbeat', 'probe'])
-    // Six pairs, and 20 ticks of clocks that run up to a quarter fast.
-    assert.ok(calls.get('heartbeat')!.length <= 6 * 26)
-    for (const [, , body] of calls.get('heartbeat')!) assert.equal((body as unknown[]).length, 1)
-    for (const [shard, { store }] of leader.running!.node.replicas) {
-      const replica = cluster.leaderOf(shard)!.running!.node.replica(shard)
-      assert.deepEqual([replica.leader!.hasLease(), store.log.committed], [true, replica.store.log.head])
-    }
-  },
-  { shards: 12, node: { clusterVersionMax: clusterVersions.fifth } },
-)
-
-scenario(
-  'heartbeats are not merged before cluster version 3',
-  async (cluster) => {
-    const calls = await idleCalls(cluster)
-    assert.deepEqual([calls.has('append'), calls.has('heartbeat')], [true, false])
-  },
-  { node: { clusterVersionMax: clusterVersions.second } },
-)
 
 scenario('a leader loads old log for a lagging follower without blocking', async (cluster, leader, behind) => {
   behind.crash('keep-all')
@@ -137,49 +100,17 @@ scenario(
   { workers: [2] },
 )
 
-scenario(
-  'below cluster version 3, a node asks a peer for whole listings only',
-  async (cluster, machine) => {
-    const calls = mock.method(machine.running!.node.client.peers, 'call')
-    machine.blocked.add('coordinator')
-    await cluster.clock.sleep(6000)
-    await machine.running!.node.client.metadata.refresh()
-    const relayed = calls.mock.calls.flatMap(({ arguments: [, method, body] }) =>
-      method === 'coordinator' ? [body] : [],
-    )
-    assert.deepEqual(
-      new Set((relayed as unknown[][]).filter(([kind]) => kind === 'list').map(String)),
-      new Set(['list']),
-    )
-    cluster.heal()
-  },
-  { node: { clusterVersionMax: clusterVersions.second } },
-)
-
-test('a cluster of more than 1,024 shards admits no older node', async () => {
-  // It waits for more nodes than there are, so it creates no shards.
-  const initial = { size: 100, shards: 1025, replicas: 3 }
-  const cluster = new SimulatedCluster({ seed: 1, services: [], nodes: 1, node: { initial } })
-  await cluster.run(async () => {
-    await cluster.clock.sleep(1000)
-    const older = cluster.addMachine({ clusterVersionMax: clusterVersions.second })
-    await until(cluster, () => older.failure)
-    assert.ok(hasCode(older.failure, 'cluster.node_too_old'))
-  })
-})
-
-test('a split passes 1,024 shards only at cluster version 3, and never 4,096', async () => {
+test('a split passes 1,024 shards, and never 4,096', async () => {
   const cluster = new SimulatedCluster({ seed: 1, services: [], nodes: 0 })
   const { admin } = cluster
-  const split = async (shards: number, clusterVersion: number): Promise<void> => {
-    const record = { id: 'id', size: 3, replicas: 3, slots: SlotMap.even(shards).toJSON(), clusterVersion }
+  const split = async (shards: number): Promise<void> => {
+    const record = { id: 'id', size: 3, replicas: 3, slots: SlotMap.even(shards).toJSON() }
     await admin.metadata.update('cluster', 'config', () => record)
     await requestSplit(admin, { parent: 0, first: 1 })
   }
   await cluster.run(async () => {
-    await assert.rejects(split(1024, clusterVersions.second), { code: 'cluster.cannot_split' })
-    await split(1024, clusterVersions.third)
-    await assert.rejects(split(4096, clusterVersions.third), { code: 'cluster.cannot_split' })
+    await split(1024)
+    await assert.rejects(split(4096), { code: 'cluster.cannot_split' })
   })
 })
 

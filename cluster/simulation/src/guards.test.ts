@@ -196,13 +196,6 @@ const guards: Readonly<Record<string, Guard>> = {
     'this.#options.replica(shard).append(this.#options.replica(shard).election, 0).catch(() => 0)',
   ],
   'a split leaves reads local': ['a change of slots', readAtOnce, 'hosted-shard.ts', 'store.owner.holdReads()', '0'],
-  'leases ignore the cluster version': [
-    'an upgraded cluster',
-    /^true !== false$/m,
-    'src/leader.ts',
-    'host.router.clusterVersion >= clusterVersions.second',
-    'true',
-  ],
 }
 
 registerHooks({

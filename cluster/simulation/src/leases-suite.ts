@@ -172,32 +172,22 @@ scenario('a change of slots ends local reads until it has committed', async (clu
   assert.ok(leaderOn(leader)!.hasLease())
 })
 
-const firstRelease = { clusterVersionMax: 1, readLeases: undefined as boolean | undefined }
+const asked = { readLeases: undefined as boolean | undefined }
 
 scenario(
-  'an upgraded cluster takes leases only on request, and only once every node holds its vote back',
+  'a cluster that was created without leases takes them only on request',
   async (cluster) => {
-    const hasLeaseWith = async (options: typeof firstRelease): Promise<boolean> => {
-      Object.assign(firstRelease, options)
+    const hasLeaseWith = async (readLeases: boolean | undefined): Promise<boolean> => {
+      asked.readLeases = readLeases
       for (const machine of cluster.machines) machine.crash('keep-all')
       cluster.heal()
       await cluster.untilHealthy()
       return leaderOn(cluster.leaderOf(0)!)!.hasLease()
     }
-    try {
-      assert.equal(await hasLeaseWith({ clusterVersionMax: 1, readLeases: true }), false)
-      const { epoch } = leaderOn(cluster.leaderOf(0)!)!.fence
-      for (const { running } of cluster.machines) running!.host.router.clusterVersion = 2
-      await put(cluster.leaderOf(0)!, ['key'])
-      const leader = leaderOn(cluster.leaderOf(0)!)!
-      assert.deepEqual([leader.hasLease(), leader.fence.epoch], [true, epoch], 'the version may rise within an epoch')
-      assert.equal(await hasLeaseWith({ clusterVersionMax: 2, readLeases: undefined }), false)
-      assert.equal(await hasLeaseWith({ clusterVersionMax: 2, readLeases: true }), true)
-    } finally {
-      Object.assign(firstRelease, { clusterVersionMax: 1, readLeases: undefined })
-    }
+    await cluster.admin.metadata.update('cluster', 'config', (config) => ({ ...config!, readLeases: undefined }))
+    assert.deepEqual([await hasLeaseWith(true), await hasLeaseWith(undefined)], [true, false])
   },
-  { node: firstRelease },
+  { node: asked },
 )
 
 scenario(

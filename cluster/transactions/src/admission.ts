@@ -10,7 +10,7 @@
  */
 
 import type { Eventually } from '@orbitkv/base'
-import { clusterVersions, Intake, type IntakeEntry, Job, type Router, routingErrors } from '@orbitkv/routing'
+import { Intake, type IntakeEntry, Job, type Router, routingErrors } from '@orbitkv/routing'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import { randomId } from '@orbitkv/transport'
@@ -39,7 +39,7 @@ export function hasRoomForTransactions(router: Router): boolean {
 
 /** Returns a name for `Plan.ticket`, under which the transaction is withdrawn from its coordinator once the job is abandoned. */
 export function ticketFor(router: Router, job: Job | undefined): string | undefined {
-  if (job === undefined || router.clusterVersion < clusterVersions.eighth) return undefined
+  if (job === undefined) return undefined
   const ticket = `${ticketPrefix}.${(++ticketCount).toString(36)}`
   job.onAbandon(() => {
     const message: Message = { kind: 'withdraw', ticket }

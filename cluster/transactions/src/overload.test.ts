@@ -173,9 +173,3 @@ test('a withdrawal has its golden bytes', async (t) => {
   const golden = readFileSync(new URL('../../../fixtures/cluster-v8/withdraw.bin', import.meta.url))
   assert.deepEqual(encode({ ...sent, ticket: 'a.1' }), golden)
 })
-
-test('no ticket is issued until every node knows how to withdraw a transaction', async (t) => {
-  const { router } = await startWorker(t)
-  router.clusterVersion = 7
-  assert.equal(ticketFor(router, new Job()), undefined)
-})

@@ -62,8 +62,7 @@ export interface Plan<Work, VoteValue, Value> {
   /**
    * Work that only reads, on shards without a part. It votes once all parts are held, and neither keeps a lock nor logs
    * anything. That suffices if every transaction that could change the vote checks for one of this one's locks in the same
-   * way: of two such transactions, at least one meets the other. A check that meets a lock becomes a part, and so does
-   * every check before cluster version 6.
+   * way: of two such transactions, at least one meets the other. A check that meets a lock becomes a part.
    */
   readonly checks?: ReadonlyMap<number, Part<Work>>
   readonly acknowledgement: Acknowledgement

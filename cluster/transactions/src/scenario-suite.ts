@@ -9,7 +9,7 @@
  *   repeat KIND                 Sends the last message of a kind again.
  *   lose KIND                   The next message of a kind runs, and its connection breaks before the reply.
  *   restart 2                   Shard 2 gets a new leader.
- *   version 5, wait 600         Sets the cluster version, or lets milliseconds pass.
+ *   wait 600                    Lets milliseconds pass.
  *   parts                       Lists the parts in the shards' logs.
  *
  * The scenarios of snapshots/scenarios have further commands. They list each round of a snapshot once, by its kind.
@@ -95,7 +95,6 @@ export class Scenario {
       for (const send of this.#delayed.splice(0, Number(first ?? Number.POSITIVE_INFINITY))) send()
     else if (command === 'repeat') void this.#send(this.#last.get(first)!)
     else if (command === 'restart') this.#host.attach(shard, this.#stores[shard])
-    else if (command === 'version') this.#router.clusterVersion = Number(first)
     else if (command === 'parts') this.#events.push({ text: this.#parts() })
     else if (command !== 'wait') this.#runForSnapshots(command, first, rest[0])
     const durationMs = command === 'wait' ? Number(first) : command === 'past' ? traceMs : stepMs

@@ -20,11 +20,11 @@
  * 4. Checks run while every part is held, and run again if any part is taken anew.
  * 5. A transaction that explores holds all of its reservations at one moment, after it has taken the last.
  *
- * Before cluster version 6, it waits at each shard in turn and locks whole slots. ../scenarios has more examples.
+ * ../scenarios has more examples.
  */
 
 import { assert, hasCode } from '@orbitkv/base'
-import { clusterVersions, type Reply, routingErrors } from '@orbitkv/routing'
+import { type Reply, routingErrors } from '@orbitkv/routing'
 import { loadAndRun, type Shard, type Unlock } from '@orbitkv/shard'
 import type { Place } from './admission.ts'
 import { type PreparedParts, participantOf } from './participant.ts'
@@ -71,7 +71,6 @@ export class Transaction {
   readonly #place: Place
   readonly #ownParts: PreparedParts
   readonly #plan: Plan<unknown, unknown, unknown>
-  readonly #isParallel: boolean
   #state: TransactionState
   #round = 0
   /** The shards that may hold locks, each with a promise that resolves once it has answered the last message. */
@@ -86,7 +85,6 @@ export class Transaction {
     this.#plan = plan
     this.#shard = shard
     this.#ownParts = ownParts
-    this.#isParallel = shard.router.clusterVersion >= clusterVersions.sixth
     this.#state = plan.explore === undefined ? 'preparing' : 'exploring'
   }
 
@@ -95,7 +93,7 @@ export class Transaction {
     const parts = new Map(this.#state === 'exploring' ? await this.#explore() : this.#plan.parts)
     const checks = new Map(this.#plan.checks)
     const votes = new Map<number, Vote>()
-    let busy = this.#isParallel ? [] : [...checks.keys()]
+    let busy: number[] = []
     for (;;) {
       for (const shard of busy) {
         parts.set(shard, checks.get(shard)!)
@@ -144,8 +142,7 @@ export class Transaction {
       assert(!votes.has(lowest), 'the parts that are held are the lowest')
       // A part that is taken alone may wait. The coordinator's own costs no message, so overlapping it would gain nothing.
       const { id } = this.#shard
-      const isAlone =
-        mustWait || !this.#isParallel || lowest === id || missing.every(([shard]) => shard === lowest || shard === id)
+      const isAlone = mustWait || lowest === id || missing.every(([shard]) => shard === lowest || shard === id)
       const replies = isAlone ? [take(lowest, part, true)] : await this.#tryAll(missing, take)
       mustWait = false
       for (const [i, reply] of replies.entries()) {
@@ -199,7 +196,7 @@ export class Transaction {
   /** The coordinator's part needs no record: if it loses its locks with its role, it can no longer decide either. */
   async #lockOwn(part: Part, mayWait: boolean): Promise<Vote | undefined> {
     const { locks } = this.#shard
-    const keys = this.#isParallel ? part.keys : undefined
+    const { keys } = part
     if (!locks.isFree(part.slots, keys)) {
       if (!mayWait) return undefined
       this.#place.hasWaitedForLock = true
@@ -258,8 +255,8 @@ export class Transaction {
   }
 
   #fieldsOf({ slots, keys, work }: Part, mayWait: boolean): Omit<Prepare, 'kind'> {
-    const fields = { id: this.id, coordinator: this.#shard.id, service: this.#plan.service, slots, work }
-    return this.#isParallel ? { ...fields, keys, mayWait, round: this.#round } : fields
+    const { service } = this.#plan
+    return { id: this.id, coordinator: this.#shard.id, service, slots, work, keys, mayWait, round: this.#round }
   }
 
   /** Sends a message that may take locks. */

@@ -27,7 +27,7 @@ function endOf(serve: (body: AppendBody) => unknown, random = new Random(1)) {
     return isOut
   }
   const connection = { pendingBytes: 0, send, destroy() {} } as unknown as Connection & { pendingBytes: number }
-  const link = Object.assign(new Link(connection, new SimulatedClock(), 1000), { version: 3, isAuthenticated: true })
+  const link = Object.assign(new Link(connection, new SimulatedClock(), 1000), { isAuthenticated: true })
   const appends = new Appends(link, serve, realClock.turn)
   link.onFixed = (payload, checkedBytes) => appends.receive(payload, checkedBytes)
   const receive = (stream: Buffer) => {

@@ -11,7 +11,7 @@ import { peerErrors } from './errors.ts'
 import type { Link } from './link.ts'
 
 /** The protocol versions that this release speaks, newest first. */
-const versions: readonly number[] = [4, 3, 2, 1]
+const versions: readonly number[] = [4]
 const secretsDiffer = 'the cluster secrets differ'
 
 export interface Credentials {
@@ -50,13 +50,13 @@ export function randomId(randomUint32: RandomUint32): string {
 export function dial(link: Link, target: Target, { secret, randomUint32 }: Credentials, done: () => void): void {
   expect(link, ({ versions: offered, nonce: challenge }) => {
     const version = versions.find((known) => Array.isArray(offered) && offered.includes(known))
-    if (version === undefined) refuse(link, `no common protocol version between [${versions}] and [${offered}]`)
+    if (version === undefined)
+      refuse(link, `no common protocol version between [${versions}] and [${offered}]; upgrade the older side`)
     const hello: Hello = { version, nonce: randomId(randomUint32), ...target }
     link.send({ ...hello, proof: sign(secret, 'dialer', challenge, hello) })
     expect(link, ({ proof }) => {
       if (!isProof(proof, sign(secret, 'listener', challenge, hello))) refuse(link, secretsDiffer)
       link.isAuthenticated = true
-      link.version = version
       // A busy notice may follow the proof at once.
       link.onMessage = () => {}
       done()
@@ -86,7 +86,6 @@ export function accept(
     }
     link.send({ proof: sign(secret, 'listener', challenge, hello) })
     link.isAuthenticated = true
-    link.version = hello.version
     done(hello)
   })
 }

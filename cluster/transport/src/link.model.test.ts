@@ -10,14 +10,14 @@ import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { markSelfChecked } from './codec.ts'
 import { Link } from './link.ts'
 
-function readFrame(frame: Buffer, version: number): unknown {
+function readFrame(frame: Buffer): unknown {
   const payload = frame.subarray(8)
-  const valueEnd = version === 1 ? payload.length : payload.readUInt32LE(0)
+  const valueEnd = payload.readUInt32LE(0)
   assert.deepEqual(
     [frame.readUInt32LE(0), frame.readUInt32LE(4)],
     [payload.length, crc32(payload.subarray(0, valueEnd))],
   )
-  let at = version === 1 ? 0 : 4
+  let at = 4
   let attachedEnd = valueEnd
   const take = (bytes: number) => {
     at += bytes
@@ -74,33 +74,30 @@ function randomValue(random: Random, noise: Buffer, depth: number): unknown {
 }
 
 for (const seed of seedsFor('peer frames', { kept: [], fresh: 1 })) {
-  for (const version of [1, 2]) {
-    test(`frames of version ${version} have the documented bytes and arrive whole, seed ${seed}`, () => {
-      const random = new Random(seed)
-      const noise = Buffer.alloc(5 * MiB, random.bytes(4099))
-      const frames: Buffer[] = []
-      // A connection that cannot send at once keeps the sender's bytes. Otherwise the sender may reuse them.
-      const send = (bytes: Buffer, start: number, end: number) => {
-        const isOut = random.chance(2)
-        frames.push(isOut ? Buffer.from(bytes.subarray(start, end)) : bytes.subarray(start, end))
-        connection.pendingBytes = isOut ? 0 : end - start
-        return isOut
-      }
-      const connection = { pendingBytes: 0, send, destroy() {} } as unknown as Connection & { pendingBytes: number }
-      const link = Object.assign(new Link(connection, new SimulatedClock(), 1000), { version, isAuthenticated: true })
-      const messages = Array.from({ length: 150 }, (_, index) => [randomValue(random, noise, 0), index === 99 && noise])
-      for (const message of messages) link.send(message)
+  test(`frames have the documented bytes and arrive whole, seed ${seed}`, () => {
+    const random = new Random(seed)
+    const noise = Buffer.alloc(5 * MiB, random.bytes(4099))
+    const frames: Buffer[] = []
+    // A connection that cannot send at once keeps the sender's bytes. Otherwise the sender may reuse them.
+    const send = (bytes: Buffer, start: number, end: number) => {
+      const isOut = random.chance(2)
+      frames.push(isOut ? Buffer.from(bytes.subarray(start, end)) : bytes.subarray(start, end))
+      connection.pendingBytes = isOut ? 0 : end - start
+      return isOut
+    }
+    const connection = { pendingBytes: 0, send, destroy() {} } as unknown as Connection & { pendingBytes: number }
+    const link = Object.assign(new Link(connection, new SimulatedClock(), 1000), { isAuthenticated: true })
+    const messages = Array.from({ length: 150 }, (_, index) => [randomValue(random, noise, 0), index === 99 && noise])
+    for (const message of messages) link.send(message)
 
-      let received = 0
-      link.onMessage = (message) => assert.ok(isDeepStrictEqual(message, messages[received++]))
-      for (const [index, frame] of frames.entries())
-        assert.ok(isDeepStrictEqual(readFrame(frame, version), messages[index]))
-      const stream = Buffer.concat(frames)
-      for (let start = 0, end = 0; start < stream.length; start = end) {
-        end = Math.min(stream.length, start + random.between(1, 2 ** random.between(1, 20)))
-        connection.onData(stream, start, end)
-      }
-      assert.deepEqual([received, link.isClosed], [messages.length, false])
-    })
-  }
+    let received = 0
+    link.onMessage = (message) => assert.ok(isDeepStrictEqual(message, messages[received++]))
+    for (const [index, frame] of frames.entries()) assert.ok(isDeepStrictEqual(readFrame(frame), messages[index]))
+    const stream = Buffer.concat(frames)
+    for (let start = 0, end = 0; start < stream.length; start = end) {
+      end = Math.min(stream.length, start + random.between(1, 2 ** random.between(1, 20)))
+      connection.onData(stream, start, end)
+    }
+    assert.deepEqual([received, link.isClosed], [messages.length, false])
+  })
 }

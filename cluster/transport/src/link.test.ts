@@ -1,4 +1,4 @@
-/** Frames: their bytes in each version, damage, and a connection that cannot send at once. */
+/** Frames: their bytes, damage, and a connection that cannot send at once. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -8,7 +8,7 @@ import { markSelfChecked } from './codec.ts'
 import { Link } from './link.ts'
 
 /** Its connection holds on to all that it is given, as one whose peer does not read. */
-function linkAt(version: number) {
+function newLink(isAuthenticated = true) {
   const sent: Uint8Array[] = []
   const received: unknown[] = []
   const connection = {
@@ -21,7 +21,7 @@ function linkAt(version: number) {
     destroy() {},
   }
   const link = new Link(connection as Connection, new SimulatedClock(), 1000)
-  Object.assign(link, { version, isAuthenticated: true, onMessage: (message: unknown) => received.push(message) })
+  Object.assign(link, { isAuthenticated, onMessage: (message: unknown) => received.push(message) })
   const feed = (bytes: Uint8Array) => (connection as Connection).onData(bytes, 0, bytes.length)
   return { link, sent, received, feed }
 }
@@ -32,9 +32,9 @@ function selfChecked(...values: number[]): Buffer {
   return bytes
 }
 
-test('version 2 attaches self-checked bytes as documented, and version 1 sends them as ordinary ones', () => {
-  const [first, second] = [1, 2].map((version) => {
-    const { link, sent } = linkAt(version)
+test('self-checked bytes are attached as documented, except in the handshake', () => {
+  const [first, second] = [false, true].map((isAuthenticated) => {
+    const { link, sent } = newLink(isAuthenticated)
     link.send([selfChecked(0xff)])
     return Buffer.concat(sent).toString('hex')
   })
@@ -43,7 +43,7 @@ test('version 2 attaches self-checked bytes as documented, and version 1 sends t
 })
 
 test('frames that wait to be sent stay intact, and attachments arrive aligned', () => {
-  const [sender, receiver] = [linkAt(2), linkAt(2)]
+  const [sender, receiver] = [newLink(), newLink()]
   const messages = [
     ['a', selfChecked(1, 2, 3), selfChecked(4)],
     ['b'],
@@ -63,7 +63,7 @@ test('frames that wait to be sent stay intact, and attachments arrive aligned', 
 })
 
 test('attachments share one receive buffer, and ordinary bytes outlive later frames', () => {
-  const [sender, receiver] = [linkAt(2), linkAt(2)]
+  const [sender, receiver] = [newLink(), newLink()]
   const values = [10_000, 10_000, 5_000_000, 5_000_000].map((length, index) => Buffer.alloc(length, index))
   for (const value of values) sender.link.send([value, selfChecked(1)])
   for (const bytes of sender.sent) receiver.feed(bytes)
@@ -73,11 +73,11 @@ test('attachments share one receive buffer, and ordinary bytes outlive later fra
 })
 
 test('a flipped bit outside an attachment and its padding delivers nothing', () => {
-  const sender = linkAt(2)
+  const sender = newLink()
   sender.link.send([selfChecked(0xff)])
   const frame = Buffer.concat(sender.sent)
   for (let bit = 0; bit < 8 * (frame.length - 3); bit++) {
-    const { received, feed } = linkAt(2)
+    const { received, feed } = newLink()
     feed(frame.map((byte, index) => (index === bit >> 3 ? byte ^ (1 << (bit & 7)) : byte)))
     assert.deepEqual(received, [])
   }

@@ -3,14 +3,14 @@
  *
  *   0 u32 payload bytes | 4 u32 CRC-32 of the payload | 8.. payload (empty in a keep-alive)
  *
- * From version 2 a payload starts with a u32 that says how much of it the checksum covers. Self-checked bytes follow that.
- * Version 3 adds fixed frames (appends.ts), which are built in place and go out together.
+ * After the handshake, a payload starts with a u32 that says how much of it the checksum covers. Self-checked bytes follow that.
+ * Fixed frames (appends.ts) are built in place and go out together.
  *
- * From cluster version 3, replies that would make a long backlog are queued, and sent in parts as the peer reads them. A reply
+ * Replies that would make a long backlog are queued, and sent in parts as the peer reads them. A reply
  * can thus exceed a frame, and other messages pass it.
  *
  * A link that hears nothing for its timeout closes, so a dead or partitioned peer never holds a call for long.
- * From version 4, a link without calls has only a rare keep-alive, from its dialer.
+ * A link without calls has only a rare keep-alive, from its dialer.
  */
 
 import { crc32 } from 'node:zlib'
@@ -20,8 +20,6 @@ import { type Clock, type Connection, every, type Timer } from '@orbitkv/runtime
 import { decode, encodeInto } from './codec.ts'
 import { peerErrors } from './errors.ts'
 
-export const fixedFramesVersion = 3
-const quietVersion = 4
 /** A fixed frame starts with this tag or a higher one, which the codec does not use. */
 export const fixedTagMin = 128
 
@@ -72,10 +70,8 @@ export class Link {
   isInDoubt = false
   /** Resolves to the reason once the link has closed. */
   readonly closed: Promise<Error>
-  /** Until the handshake sets this, frames must be small and traffic does not extend the timeout. */
+  /** Until the handshake sets this, frames must be small, have no prefix, and traffic does not extend the timeout. */
   isAuthenticated = false
-  /** The protocol version of the frames. The handshake itself uses version 1. */
-  version = 1
   readonly #connection: Connection
   readonly #header = Buffer.alloc(headerBytes)
   /** The header or the payload, whichever is being received. */
@@ -137,7 +133,7 @@ export class Link {
 
   /**
    * Throws `peer.bad_message` and sends nothing if the message cannot be encoded. Set `mayQueue` only if later messages
-   * may overtake this one and the peer understands parts.
+   * may overtake this one.
    */
   send(message: unknown, mayQueue = false): void {
     this.#send(message, mayQueue)
@@ -185,7 +181,7 @@ export class Link {
   #send(message: unknown, mayQueue: boolean): void {
     this.flush()
     if (this.#isClosed) return
-    const isPrefixed = this.version > 1
+    const isPrefixed = this.isAuthenticated
     const { bytes: frame, valueEnd } = encodeInto(
       spare,
       headerBytes + (isPrefixed ? prefixBytes : 0),
@@ -276,12 +272,12 @@ export class Link {
   #endPayload(): void {
     const payload = this.#target
     this.#target = this.#header
-    const start = this.version > 1 ? prefixBytes : 0
+    const start = this.isAuthenticated ? prefixBytes : 0
     const end = start > 0 && payload.length >= start ? payload.readUInt32LE(0) : payload.length
     const value = payload.subarray(0, end)
     if (end > payload.length || crc32(value) !== this.#header.readUInt32LE(4))
       throw peerErrors.bad_message({ problem: 'checksum mismatch' })
-    if (this.version >= fixedFramesVersion && end > start && payload[start] >= fixedTagMin) {
+    if (this.isAuthenticated && end > start && payload[start] >= fixedTagMin) {
       this.onFixed(payload, end)
       return
     }
@@ -302,8 +298,7 @@ export class Link {
     if (this.#joinedBytes < total) return
     this.#joined = noBytes
     this.#joinedBytes = 0
-    const value = this.version > 1 ? payload.subarray(0, payload.readUInt32LE(0)) : payload
-    this.onMessage(decode(value, this.version > 1 ? prefixBytes : 0, payload))
+    this.onMessage(decode(payload.subarray(0, payload.readUInt32LE(0)), prefixBytes, payload))
   }
 
   #tick(): void {
@@ -311,7 +306,7 @@ export class Link {
     if (this.#gatheredBytes === 0) this.#gathered = noBytes
     // The sender of a frame that is still arriving already waits for its answer.
     const isReceiving = this.#target !== this.#header || this.#filledBytes > 0
-    if (this.version >= quietVersion && !this.hasCalls() && this.backlogBytes === 0 && !isReceiving) this.#tickUnused()
+    if (this.isAuthenticated && !this.hasCalls() && this.backlogBytes === 0 && !isReceiving) this.#tickUnused()
     else this.#keepAlive()
   }
 

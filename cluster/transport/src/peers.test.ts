@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { realClock, realNetwork, realRandomUint32 } from '@orbitkv/runtime'
 import { decode, encode } from './codec.ts'
+import { Link } from './link.ts'
 import { Peers } from './peers.ts'
 
 const sample = [
@@ -51,6 +52,16 @@ test('only a peer with the secret, the cluster and the node right is served', as
   assert.deepEqual(await client.call(peer, 'echo', sample), sample)
 })
 
+test('a listener that offers only older protocols is refused, with the remedy', async (t) => {
+  const listener = await realNetwork.listen({ host: '127.0.0.1', port: 0 }, (connection) =>
+    new Link(connection, realClock, 600_000).send({ versions: [3, 2, 1], nonce: '' }),
+  )
+  const world = { secret: '', clock: realClock, network: realNetwork, randomUint32: realRandomUint32 }
+  const peers = new Peers({ ...world, timeoutMs: 600_000 })
+  t.after(() => peers.close().then(() => listener.close()))
+  await assert.rejects(peers.call(listener.address, 'ping'), /between \[4\] and \[3,2,1\]; upgrade the older side/)
+})
+
 test('a call that is made just before the send goes out in the same turn', async (t) => {
   let sends = 0
   const connect: typeof realNetwork.connect = async (address) => {
@@ -94,13 +105,10 @@ test('during a rotation, nodes of neighbouring steps reach each other, and after
   }
 })
 
-test('from cluster version 3 a reply may exceed a frame, and later replies pass it', async (t) => {
-  let version = 2
+test('a reply may exceed a frame, and later replies pass it', async (t) => {
   const world = { secret: '', clock: realClock, network: realNetwork, randomUint32: realRandomUint32 }
-  const [server, node, tool] = [0, 1, 2].map(
-    () => new Peers({ ...world, timeoutMs: 600_000, clusterVersion: () => version }),
-  )
-  t.after(() => Promise.all([server, node, tool].map((peers) => peers.close())))
+  const [server, node] = [0, 1].map(() => new Peers({ ...world, timeoutMs: 600_000 }))
+  t.after(() => Promise.all([server, node].map((peers) => peers.close())))
   node.name = { node: 'n' }
   // The pattern's length is prime, so that a misplaced part changes the result.
   const large = Buffer.alloc(129 * 2 ** 20, 'seven 7')
@@ -110,8 +118,6 @@ test('from cluster version 3 a reply may exceed a frame, and later replies pass 
     return large.subarray(0, bytes)
   })
   const address = await server.listen({ host: '127.0.0.1', port: 0 })
-  await assert.rejects(node.call(address, 'read', large.length), { code: 'peer.bad_message' })
-  version = 3
   const order: number[] = []
   const read = async (bytes: number): Promise<void> => {
     assert.ok((await node.call<Buffer>(address, 'read', bytes)).equals(large.subarray(0, bytes)))
@@ -125,7 +131,6 @@ test('from cluster version 3 a reply may exceed a frame, and later replies pass 
   await Promise.all([first, read(5)])
   assert.deepEqual(order, [5, large.length])
   await Promise.all([17, 18].map((size) => read(size * 2 ** 20)))
-  await assert.rejects(tool.call(address, 'read', large.length), { code: 'peer.bad_message' })
 })
 
 test('a flood of waiting calls leaves room for other methods', async (t) => {

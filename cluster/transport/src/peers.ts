@@ -7,22 +7,19 @@
  */
 
 import { MiB } from '@orbitkv/base'
-import { Channel, type ChannelMessage, clusterVersions, routingErrors } from '@orbitkv/routing'
+import { Channel, type ChannelMessage, routingErrors } from '@orbitkv/routing'
 import { type Address, awaited, type Clock, type Connection, type Listener, type Network } from '@orbitkv/runtime'
 import { type AppendBody, type AppendCaller, type AppendFailure, Appends } from './appends.ts'
 import { type BusyNotice, BusyNotices, type BusyPeer, busyStream } from './busy.ts'
-import { markSelfChecked } from './codec.ts'
 import { peerErrors } from './errors.ts'
 import { accept, type Credentials, dial, type PeerName } from './handshake.ts'
-import { fixedFramesVersion, Link } from './link.ts'
+import { Link } from './link.ts'
 
 export interface PeersOptions extends Credentials {
   readonly network: Network
   readonly clock: Clock
   /** How long a connection attempt or a silent connection may last. */
   readonly timeoutMs: number
-  /** The version that every node knows. Default: the first. */
-  readonly clusterVersion?: () => number
 }
 
 export interface Peer extends PeerName, Address {
@@ -49,7 +46,7 @@ const inFlightPerMethodMax = 60_000
 const silentPeerWaitShare = 1 / 8
 /** A worker has two links to each worker that it calls and two from each caller: 40,000 on 500 nodes of 32 workers. */
 const linksMax = 65_536
-/** A node of cluster version 1 sends no busy notices, and closes the connection that asks for them. */
+/** A connection for busy notices that has failed is opened again after this many timeouts. */
 const resubscribeTimeouts = 15
 
 export class Peers {
@@ -142,11 +139,7 @@ export class Peers {
     const session = this.#openSessions.get(sessionKey(peer))
     if (session === undefined) throw routingErrors.disconnected({ reason: 'its connection has closed' })
     checkBacklog(session.link)
-    if (session.link.version >= fixedFramesVersion) session.appends.send(body, caller)
-    else
-      session.channel
-        .call(['append', withOwnBatches(body)])
-        .then((at) => caller.onDurable(at as number), caller.onError)
+    session.appends.send(body, caller)
   }
 
   /** Runs a function at the end of this turn of the event loop. The calls that it makes need not wait for the next turn. */
@@ -192,7 +185,7 @@ export class Peers {
     const link = this.#link(connection)
     accept(link, this.name, this.#options, ({ stream, from }) => {
       link.isPeerBusy = () => this.busyPeers.some(({ node }) => node === from)
-      if (stream === undefined) return void this.#open(link, from !== undefined)
+      if (stream === undefined) return void this.#open(link)
       if (stream === busyStream) return this.#notices.addSubscriber(link)
       const handler = this.#streamHandlers.get(stream)
       if (handler === undefined) throw peerErrors.no_such_method({ node: this.name.node, method: stream })
@@ -315,12 +308,8 @@ export class Peers {
     return link.release()
   }
 
-  /** `isFromNode`: the peer is a node, so the cluster version says what it understands. A command-line tool may be older. */
-  #open(link: Link, isFromNode = false): Session {
-    const mayQueue = (batch: readonly ChannelMessage[]): boolean =>
-      isFromNode &&
-      (this.#options.clusterVersion?.() ?? clusterVersions.initial) >= clusterVersions.third &&
-      batch.every(([kind]) => kind !== 'request')
+  #open(link: Link): Session {
+    const mayQueue = (batch: readonly ChannelMessage[]): boolean => batch.every(([kind]) => kind !== 'request')
     const turn = (): Promise<void> => this.#sendPoint ?? this.#options.clock.turn()
     const appends = new Appends(link, (body) => this.#serve(['append', body]), turn)
     const channel = new Channel<Request, unknown>({
@@ -342,13 +331,6 @@ export class Peers {
 
 function checkBacklog(link: Link): void {
   if (link.backlogBytes > backlogBytesMax) throw routingErrors.disconnected({ reason: 'its send queue is full' })
-}
-
-/** A channel encodes its calls only at the end of the turn. */
-function withOwnBatches([shard, election, committed, batches]: AppendBody): AppendBody {
-  const copy = batches && Buffer.from(batches)
-  if (copy !== undefined) markSelfChecked(copy)
-  return [shard, election, committed, copy]
 }
 
 function sessionKey({ node, host, port }: Peer): string {

@@ -1,4 +1,4 @@
-/** Version 4 of the peer protocol: a connection without calls is nearly silent. */
+/** A connection without calls is nearly silent. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -88,12 +88,11 @@ test('an unanswered repeatable call does not spare the next call its test', asyn
   assert.equal(await first, 'routing.outcome_unknown')
 })
 
-for (const [version, isDialer, keepAlives, closedAtMs] of [
-  [3, true, 4, 2500],
-  [4, true, 3, 0],
-  [4, false, 0, 90_000],
+for (const [isDialer, keepAlives, closedAtMs] of [
+  [true, 3, 0],
+  [false, 0, 90_000],
 ] as const) {
-  test(`an unused link of version ${version} sends ${keepAlives} keep-alives, and ${closedAtMs ? 'closes' : 'stays open'}`, () => {
+  test(`an unused link sends ${keepAlives} keep-alives, and ${closedAtMs ? 'closes' : 'stays open'}`, () => {
     const clock = new SimulatedClock()
     const seen = { keepAlives: 0, closedAtMs: 0 }
     const connection = {
@@ -102,7 +101,7 @@ for (const [version, isDialer, keepAlives, closedAtMs] of [
       destroy: () => Object.assign(seen, { closedAtMs: clock.monotonic() }),
     }
     const link = new Link(connection as unknown as Connection, clock, timeoutMs)
-    Object.assign(link, { version, isDialer, isAuthenticated: true, hasCalls: () => false })
+    Object.assign(link, { isDialer, isAuthenticated: true, hasCalls: () => false })
     clock.advance(100_000)
     assert.deepEqual(seen, { keepAlives, closedAtMs })
   })

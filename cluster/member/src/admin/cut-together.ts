@@ -1,6 +1,6 @@
 /** Cuts the shards that a recovery restores from backups together, and names the transactions that may still be torn. */
 
-import { hasCode, OrbitError } from '@orbitkv/base'
+import { OrbitError } from '@orbitkv/base'
 import { serviceShardMin } from '@orbitkv/routing'
 import type { ClusterClient } from '../client.ts'
 import type { NodeDescription } from '../description.ts'
@@ -15,7 +15,7 @@ interface Scope {
   readonly recovered: CutRequest['recovered']
 }
 
-/** Resolves to the same starts, in order. The node that finds the cut also restores its shards, since others may run an earlier release. */
+/** Resolves to the same starts, in order. The node that finds the cut also restores its shards. */
 export async function cutTogether(
   { client, nodes, shards, recovered }: Scope,
   starts: readonly ForcedStart[],
@@ -31,12 +31,9 @@ export async function cutTogether(
       const request: CutRequest = { shards: restored.map(({ id }) => id), recovered }
       cut = (await client.peers.call<typeof cut | undefined>(host.record.endpoints.peer, 'backup-cut', request)) ?? cut
     } catch (error) {
-      const isOlder = hasCode(error, 'peer.no_such_method')
       // A failure that another attempt would meet again must not keep the shards down.
-      if (!(error instanceof OrbitError) || !(isOlder || /^(backup\.|objects\.(not_found|corrupt))/.test(error.code)))
-        throw error
-      const reason = isOlder ? `${host.node} runs an earlier release` : error.message
-      problems.push(`parts of transactions, because the backups cannot be cut together: ${reason}`)
+      if (!(error instanceof OrbitError) || !/^(backup\.|objects\.(not_found|corrupt))/.test(error.code)) throw error
+      problems.push(`parts of transactions, because the backups cannot be cut together: ${error.message}`)
     }
   }
   return starts.map(({ plan, prepare }) => {

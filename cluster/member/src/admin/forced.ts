@@ -1,14 +1,7 @@
 /** The forced recovery of a shard that cannot elect a leader: which copy it starts from, and what that loses (rule 10). */
 
 import { hasCode, messageOf } from '@orbitkv/base'
-import {
-  compareEntries,
-  type Fence,
-  nodeOf,
-  type ReplicaStatus,
-  type SalvagedCopy,
-  votersOf,
-} from '@orbitkv/replication'
+import { compareEntries, type Fence, nodeOf, type SalvagedCopy, votersOf } from '@orbitkv/replication'
 import type { ClusterClient } from '../client.ts'
 import type { NodeDescription } from '../description.ts'
 import { clusterErrors } from '../errors.ts'
@@ -84,7 +77,7 @@ export async function planForcedStart(scope: ForcedScope, source?: NewSource): P
   return { ...start, plan: standby !== undefined && standby.revision > plan.revision ? { ...plan, standby } : plan }
 }
 
-/** A node of an earlier release lacks the call. Any other failure is reported, but must not keep the shard down. */
+/** Only a node that serves regions has the call. Any other failure is reported, but must not keep the shard down. */
 async function findStandby(scope: ForcedScope): Promise<{ standby?: StandbyCopy; problems: string[] }> {
   const { client, shard, nodes } = scope
   const problems: string[] = []
@@ -204,21 +197,20 @@ function hasCommitsOf(copy: HeldCopy, other: HeldCopy, shard: number): boolean {
     : theirs.epoch <= copy.head.epoch
 }
 
-/** Asks the nodes in turn, because some may have no backup target or run an older release. */
+/** Asks the nodes in turn, because some may have no backup target. */
 async function findBackup(
   { peers }: ClusterClient,
   shard: number,
   nodes: readonly NodeDescription[],
 ): Promise<{ host?: NodeDescription; backup?: ShardPoint; problem?: string; mayExist: boolean }> {
   let mayExist = false
-  let problem = 'the nodes run a release that cannot restore a single shard'
+  let problem = 'no node answers'
   for (const host of nodes.slice(0, backupNodesMax)) {
     try {
       const backup = await peers.call<ShardPoint | undefined>(host.record.endpoints.peer, 'backup-point', shard)
       if (backup !== undefined) return { host, backup, mayExist: true }
       if (!mayExist) problem = `backup.target is not set on ${host.node}`
     } catch (error) {
-      if (hasCode(error, 'peer.no_such_method')) continue
       if (!mayExist) problem = messageOf(error)
       mayExist ||= !noBackupCodes.some((code) => hasCode(error, code))
     }
@@ -226,18 +218,6 @@ async function findBackup(
   return { problem, mayExist }
 }
 
-/** A node of cluster version 1 lacks the `salvage` call, so its open store is the only copy that it offers. */
-async function salvage(
-  client: ClusterClient,
-  node: NodeDescription,
-  shard: number,
-  dryRun: boolean,
-): Promise<SalvagedCopy> {
-  const { head, revision }: ReplicaStatus = node.replicas.get(shard)!
-  try {
-    return await client.peers.call(node.record.endpoints.peer, 'salvage', [shard, { dryRun }])
-  } catch (error) {
-    if (!hasCode(error, 'peer.no_such_method')) throw error
-    return { head, revision, losses: [], problem: undefined }
-  }
+function salvage(client: ClusterClient, node: NodeDescription, shard: number, dryRun: boolean): Promise<SalvagedCopy> {
+  return client.peers.call(node.record.endpoints.peer, 'salvage', [shard, { dryRun }])
 }

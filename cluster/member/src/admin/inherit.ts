@@ -5,7 +5,7 @@
  */
 
 import type { ClusterRecord } from '@orbitkv/coordination'
-import { clusterVersions, type SlotMapData } from '@orbitkv/routing'
+import type { SlotMapData } from '@orbitkv/routing'
 import type { Ownership } from '@orbitkv/shard'
 import type { ClusterClient } from '../client.ts'
 import type { NodeDescription } from '../description.ts'
@@ -29,7 +29,7 @@ export function planInheritance(
   others: readonly ForcedPlan[],
   isGoneBack = false,
 ): ForcedStart | undefined {
-  if ((config.clusterVersion ?? 0) < clusterVersions.fifth || ('plan' in own && endOf(own.plan) > 0)) return undefined
+  if ('plan' in own && endOf(own.plan) > 0) return undefined
   const { id, backup, standby } = 'plan' in own ? own.plan : own
   const holderOf = (plan: ForcedPlan): NodeDescription => nodes.find(({ node }) => node === plan.node)!
   const revisionMin = isGoneBack ? -1 : (backup?.revision ?? 0)

@@ -1,8 +1,7 @@
 /** Sets a shard's time back to the cluster's, after a clock that was ahead. Design: docs/decisions/health.md */
 
-import { versionOfCluster } from '@orbitkv/coordination'
 import { nodeOf } from '@orbitkv/replication'
-import { clusterVersions, routingErrors } from '@orbitkv/routing'
+import { routingErrors } from '@orbitkv/routing'
 import type { ClusterClient } from '../client.ts'
 import { timeAheadMs } from '../condition.ts'
 import { clusterErrors } from '../errors.ts'
@@ -11,15 +10,11 @@ import type { NodeOptions } from '../options.ts'
 import type { Workers } from '../workers.ts'
 
 const method = 'reset-time'
-/** Followers of cluster version 1 refuse a batch whose time decreases. */
-const tooOld = 'upgrade every node first'
 
 /** Returns how far the time was set back in ms, or 0 if it was not ahead. Throws `cluster.cannot_reset_time`. */
 export async function resetShardTime(client: ClusterClient, shard: number): Promise<number> {
   await client.metadata.refresh()
   if (!client.plan.has(shard)) throw clusterErrors.cannot_reset_time({ shard, reason: 'there is no such shard' })
-  if (versionOfCluster(client.config) < clusterVersions.second)
-    throw clusterErrors.cannot_reset_time({ shard, reason: tooOld })
   const leader = client.metadata.get('shards', shard)?.leader
   if (leader === undefined) throw routingErrors.unavailable({ shard })
   return client.call(nodeOf(leader), method, shard)
@@ -31,7 +26,6 @@ export function serveTimeReset(workers: Workers, { host, report }: NodeOptions, 
     const shard = host.shard(id)
     if (shard?.role !== 'leader') throw routingErrors.not_leader({ shard: id })
     const refuse = (reason: string): Error => clusterErrors.cannot_reset_time({ shard: id, reason })
-    if (host.router.clusterVersion < clusterVersions.second) throw refuse(tooOld)
     if (clock.state === 'unchecked' || clock.offsetMs !== 0) throw refuse("its leader's clock is not confirmed")
     if (shard.ownership?.freeze !== undefined) throw refuse('it is being split')
     const aheadMs = timeAheadMs(shard, clock)

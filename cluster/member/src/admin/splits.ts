@@ -4,11 +4,10 @@ import { hasCode, MiB } from '@orbitkv/base'
 import type { ClusterRecord, SplitRecord } from '@orbitkv/coordination'
 import { place } from '@orbitkv/placement'
 import { type LogHead, nodeOf } from '@orbitkv/replication'
-import { routingErrors, SlotMap, workerCountOf } from '@orbitkv/routing'
+import { routingErrors, SlotMap, shardCountMax, workerCountOf } from '@orbitkv/routing'
 import { type ClusterClient, voterNodes } from '../client.ts'
 import { clusterErrors } from '../errors.ts'
 import { isBusy, type ShardLoad, splitPoint } from '../split/plan.ts'
-import { shardCountMaxOf } from '../version.ts'
 
 export interface PlannedSplit {
   readonly parent: number
@@ -77,7 +76,7 @@ export function planRebalance(
   const holders = new Map(Array.from(metadata.all('shards'), ([id, record]) => [Number(id), voterNodes(record)]))
   const splits: PlannedSplit[] = []
   const workerCount = nodes.reduce((sum, { endpoints }) => sum + workerCountOf(endpoints), 0)
-  for (let shards = loads; shards.length < Math.min(workerCount, shardCountMaxOf(config)); ) {
+  for (let shards = loads; shards.length < Math.min(workerCount, shardCountMax); ) {
     const parent = largest(shards)
     const first = splitPoint(parent, 'size') as number
     const { last } = parent.slots
@@ -183,8 +182,8 @@ export function withSplit(config: ClusterRecord, parent: number, first: number):
   const [range, another] = map.rangesOf(parent)
   const refuse = (reason: string): Error => clusterErrors.cannot_split({ shard: parent, reason })
   if (config.split !== undefined) throw clusterErrors.split_running({ shard: config.split.parent })
-  const countMax = shardCountMaxOf(config)
-  if (map.shards.length >= countMax) throw refuse(`the cluster has ${countMax} shards already, the most at its version`)
+  if (map.shards.length >= shardCountMax)
+    throw refuse(`the cluster has ${shardCountMax} shards already, which is the limit`)
   if (range === undefined || another !== undefined) throw refuse('it does not have one range of slots')
   if (range.first === range.last) throw refuse('it has only one slot')
   if (!Number.isInteger(first) || first <= range.first || first > range.last) {

@@ -3,12 +3,12 @@
 import { minute } from '@orbitkv/base'
 import { type NodeRecord, versionOfCluster } from '@orbitkv/coordination'
 import { type FollowerStatus, nodeOf, type ReplicaStatus, votersOf } from '@orbitkv/replication'
-import { clusterVersions, type SlotRange, workerCountOf } from '@orbitkv/routing'
+import { type SlotRange, workerCountOf } from '@orbitkv/routing'
 import { type ClusterClient, isStandby, voterNodes } from '../client.ts'
 import type { NodeCondition } from '../condition.ts'
 import { crashLoop } from '../health/crashes.ts'
 import type { NodeProblem } from '../health/problems.ts'
-import { versionOfNode } from '../version.ts'
+import { isOutdated, versionOfNode } from '../version.ts'
 import { askConditions } from './conditions.ts'
 import { isSplitKnown } from './splits.ts'
 
@@ -83,7 +83,9 @@ export async function clusterStatus(client: ClusterClient): Promise<ClusterStatu
   const { id, size, replicas, split } = client.config
   const { health, shards, unservedSlots, ...backups } = summarize(client, claims, conditions)
   // A node of a healthy cluster is within its peers' reach, and so only busy.
-  const silence = ({ peer }: NodeRecord['endpoints']): NodeProblem[] => {
+  const silence = (node: string, { peer }: NodeRecord['endpoints']): NodeProblem[] => {
+    if (isOutdated(client.metadata, node))
+      return [{ kind: 'link', text: 'its release is too old for this cluster; upgrade it' }]
     const text = `it is registered, but does not answer at ${peer.host}:${peer.port}; if it runs, check its cluster.advertise and the firewall`
     return health === 'healthy' ? [] : [{ kind: 'link', text }]
   }
@@ -98,7 +100,7 @@ export async function clusterStatus(client: ClusterClient): Promise<ClusterStatu
       endpoints,
       workers: workerCountOf(endpoints),
       version: versionOfNode(client.metadata, id),
-      problems: conditions.get(id)?.problems ?? (client.isLive(id) ? silence(endpoints) : problemsWhileDown(run)),
+      problems: conditions.get(id)?.problems ?? (client.isLive(id) ? silence(id, endpoints) : problemsWhileDown(run)),
       ...(conditions.get(id)?.warnings?.length && { warnings: conditions.get(id)!.warnings }),
     }))
   const replicasWanted = Math.max(...Array.from(conditions.values(), (condition) => condition.replicasWanted ?? 0))
@@ -150,8 +152,7 @@ export function summarize(
     }
     if (!own?.timeAheadMs) return shard
     const problem = `its time is ${Math.round(own.timeAheadMs / 1000)} s ahead; run orbit cluster reset-time ${shard.id}`
-    // A reset needs cluster version 2, and an upgrade waits for a healthy cluster, so version 1 must stay healthy.
-    const isUrgent = own.timeAheadMs > timeAheadMsMax && versionOfCluster(client.config) >= clusterVersions.second
+    const isUrgent = own.timeAheadMs > timeAheadMsMax
     return { ...shard, health: worst([shard.health, isUrgent ? 'degraded' : 'healthy']), problem }
   })
   const hasProblem = [...conditions.values()].some(({ problems }) => problems.length > 0)
@@ -178,8 +179,7 @@ function withBackups(
   shards: readonly ShardStatus[],
   conditions: ReadonlyMap<string, NodeCondition>,
 ): Pick<ClusterStatus, 'shards' | 'restorableUpTo'> {
-  const isReported = versionOfCluster(config) >= clusterVersions.fifth && !isStandby(config)
-  if (!isReported || ![...conditions.values()].some(({ hasBackups }) => hasBackups)) return { shards }
+  if (isStandby(config) || ![...conditions.values()].some(({ hasBackups }) => hasBackups)) return { shards }
   const problems = new Map<number, string>()
   for (const [node, { replicas }] of conditions) {
     for (const [id, { backupProblem, role }] of replicas)
@@ -195,7 +195,7 @@ function withBackups(
   return { shards: shards.map(withProblem), restorableUpTo: Math.min(...shards.map((shard) => timeOf(shard) ?? 0)) }
 }
 
-/** A shard is moving until its preferred node leads, unless that node has a problem or may not know the preference. */
+/** A shard is moving until its preferred node leads, unless that node has a problem. */
 function withHandover(
   client: ClusterClient,
   shard: ShardStatus,
@@ -203,8 +203,7 @@ function withHandover(
 ): ShardStatus {
   const [preferred] = client.plan.get(shard.id) ?? []
   const isDue = preferred !== shard.leader && conditions.get(preferred)?.problems.length === 0
-  const isAgreed = versionOfCluster(client.config) >= clusterVersions.second
-  return isDue && isAgreed ? { ...shard, health: worst([shard.health, 'moving']) } : shard
+  return isDue ? { ...shard, health: worst([shard.health, 'moving']) } : shard
 }
 
 /** A shard without a record has followers only in a standby region, where they serve reads. */

@@ -9,7 +9,7 @@
  * Silence is counted in ticks, so that a pause of this process is not blamed on its peers or links.
  */
 
-import { hasCode, KiB } from '@orbitkv/base'
+import { KiB } from '@orbitkv/base'
 import { electionTicks } from '@orbitkv/replication'
 import type { Clock } from '@orbitkv/runtime'
 import type { Peer, Peers } from '@orbitkv/transport'
@@ -32,9 +32,9 @@ export interface ProbeReply {
   readonly isConfirmed: boolean
   /** The shards that the node cannot reach. Undefined while it is starting. */
   readonly unreachable: readonly number[] | undefined
-  /** Undefined while the node is starting, and from a release that has no vitals. */
+  /** Undefined while the node is starting. */
   readonly vitals?: Vitals | undefined
-  /** The partners that it cannot call, and the nodes that have lately answered it in time. A node of cluster version 3 sends neither. */
+  /** The partners that it cannot call, and the nodes that have lately answered it in time. */
   readonly uncalled?: readonly string[] | undefined
   readonly heard?: readonly string[] | undefined
 }
@@ -67,8 +67,8 @@ interface Watched {
   readonly peer: Peer
   readonly small: Probe
   readonly full: Probe
-  /** Undefined before the first answer. A node of cluster version 1 answers that it has no such method. */
-  reply?: ProbeReply | 'unsupported'
+  /** Undefined before the first answer. */
+  reply?: ProbeReply
   /** When the probe that brought the reply was sent, on the monotonic clock. */
   repliedToMs?: number
   /** The last tick at which its answer was overdue. */
@@ -139,9 +139,7 @@ export class PeerWatch {
   /** Whether the peers whose vitals pass `test` are a majority, counting this node and all peers that answer. */
   holdsForMost(test: (vitals: Vitals, askedAtMs: number) => boolean): boolean {
     const answering = [...this.#neighbours].filter(([node]) => this.answers(node))
-    const passing = answering.filter(
-      ([, { reply, repliedToMs }]) => typeof reply === 'object' && reply.vitals && test(reply.vitals, repliedToMs!),
-    )
+    const passing = answering.filter(([, { reply, repliedToMs }]) => reply?.vitals && test(reply.vitals, repliedToMs!))
     return 2 * passing.length > answering.length + 1
   }
 
@@ -155,7 +153,7 @@ export class PeerWatch {
   get reports(): Map<string, readonly number[]> {
     const reports = new Map<string, readonly number[]>()
     for (const [node, { reply }] of this.#neighbours) {
-      if (typeof reply === 'object' && reply.unreachable && !this.isSilent(node)) reports.set(node, reply.unreachable)
+      if (reply?.unreachable && !this.isSilent(node)) reports.set(node, reply.unreachable)
     }
     return reports
   }
@@ -164,7 +162,7 @@ export class PeerWatch {
   get summary(): string {
     let text = ''
     for (const [node, { reply }] of this.#neighbours)
-      text += `${node} ${this.isSilent(node)} ${typeof reply === 'object' ? `[${reply.unreachable}]` : reply};`
+      text += `${node} ${this.isSilent(node)} ${reply && `[${reply.unreachable}]`};`
     return text
   }
 
@@ -205,7 +203,7 @@ export class PeerWatch {
     return silent.flatMap((node) => {
       if (this.#losesLargePackets(node)) return []
       const hears = ({ reply, small }: Watched): boolean =>
-        typeof reply === 'object' && reply.heard?.includes(node) === true && this.#waitedTicks(small) < retryTicks
+        reply?.heard?.includes(node) === true && this.#waitedTicks(small) < retryTicks
       const [witness] = nodesOf(this.#all, hears).filter((other) => other !== node)
       return witness === undefined ? [] : { node, witness }
     })
@@ -218,7 +216,7 @@ export class PeerWatch {
   #losesLargePackets(node: string): boolean {
     return [...this.#partners.values()].some((watched) => {
       const { reply } = watched
-      if (typeof reply !== 'object' || this.#unansweredTicks(watched) >= retryTicks) return false
+      if (reply === undefined || this.#unansweredTicks(watched) >= retryTicks) return false
       return reply.heard?.includes(node) && reply.uncalled?.includes(node)
     })
   }
@@ -246,10 +244,7 @@ export class PeerWatch {
       const { peer, small, full, accusedAtTick } = watched
       const isAccused = accusedAtTick !== undefined
       if (ticks % roundTicks === 0 || small.askedAtTick !== undefined || isAccused) void this.#ask(watched, small)
-      // An older peer withdraws its report only in the answer to a full-size probe.
-      const isOlder = typeof watched.reply === 'object' && watched.reply.uncalled === undefined
-      if (ticks % fullRoundTicks === 0 || full.askedAtTick !== undefined || (isAccused && isOlder))
-        void this.#ask(watched, full)
+      if (ticks % fullRoundTicks === 0 || full.askedAtTick !== undefined) void this.#ask(watched, full)
       if (!peers.isBusy(peer)) continue
       small.askedAtTick &&= ticks
       full.askedAtTick &&= ticks
@@ -276,9 +271,8 @@ export class PeerWatch {
       neighbours.map((watched) => this.#ask(watched, watched.small)),
       retryTicks * tickMs,
     )
-    const hasOldPeer = neighbours.some(({ reply }) => reply === 'unsupported')
     if (readings.length > 0) storeClock.compare(readings, peers.length)
-    else if (peers.length === 0 || hasOldPeer) storeClock.standAlone(peers.length > 0)
+    else if (peers.length === 0) storeClock.standAlone()
     else storeClock.expectPeers()
   }
 
@@ -295,11 +289,8 @@ export class PeerWatch {
       probe.askedAtTick = undefined
       if (uncalled?.includes(peers.name.node!)) watched.accusedAtTick ??= this.#ticks
       else if (uncalled !== undefined) watched.accusedAtTick = undefined
-    } catch (error) {
-      // An older node has no such method, but it has received the whole probe.
-      if (!hasCode(error, 'peer.no_such_method')) return
-      if (probe === watched.small) watched.reply = 'unsupported'
-      probe.askedAtTick = watched.accusedAtTick = undefined
+    } catch {
+      // The probe stays unanswered.
     } finally {
       probe.running = undefined
     }

@@ -11,13 +11,12 @@
 
 import { type ClusterRecord, coordinatorErrors, type ShardRecord, type SplitRecord } from '@orbitkv/coordination'
 import { electionTicks, epochAt, isQuorum, type LogHead, nodeOf, type ReplicaContext } from '@orbitkv/replication'
-import { serviceShardMin } from '@orbitkv/routing'
+import { serviceShardMin, shardCountMax } from '@orbitkv/routing'
 import type { Freeze, Ownership, Shard, ShardHost } from '@orbitkv/shard'
 import { isCancelled, isSameSplit, isSplitKnown, isSplitPublished, published, withSplit } from '../admin/splits.ts'
 import type { ClusterClient } from '../client.ts'
 import type { NodeDescription } from '../description.ts'
 import { waitFor } from '../election.ts'
-import { shardCountMaxOf } from '../version.ts'
 import { type CopyHeadRequest, copyHeadMethod } from './copy.ts'
 import { automaticSplitPoint, isHot, measure, type SplitThresholds } from './plan.ts'
 import { SizeCheck } from './size.ts'
@@ -83,8 +82,7 @@ export class Splitter {
     }
     this.#hotSlot = hotSlot
     const first = automaticSplitPoint(load, this.#thresholds)
-    if (first === undefined || config.split !== undefined || config.slots.ranges.length >= shardCountMaxOf(config))
-      return
+    if (first === undefined || config.split !== undefined || config.slots.ranges.length >= shardCountMax) return
     if (await metadata.swap('cluster', 'config', config, withSplit(config, shard.id, first))) {
       this.#context.report('info', 'splitting', {
         slot: first,

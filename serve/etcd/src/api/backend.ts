@@ -4,7 +4,7 @@
 
 import { hasCode, hour } from '@orbitkv/base'
 import { type Call, GrpcError, type Peer, status, toGrpcError } from '@orbitkv/grpc'
-import { type CallOptions, clusterVersions, etcdShard, type Job, type Router } from '@orbitkv/routing'
+import { type CallOptions, etcdShard, type Job, type Router } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import type { Caller } from '../auth/authenticator.ts'
 import {
@@ -86,11 +86,6 @@ export class Backend {
     return connection
   }
 
-  /** Whether every node knows cluster version 2, and so supports the newer operations and reads on followers. */
-  get isUpgraded(): boolean {
-    return this.#router.clusterVersion >= clusterVersions.second
-  }
-
   /**
    * Calls the shard's leader, giving up after at most `remainingMs`, or once `job` is abandoned. Every call method here
    * rejects with a GrpcError.
@@ -114,7 +109,7 @@ export class Backend {
     request: Input<Name>,
     caller: ShardRequest['caller'],
   ): Promise<Output<Name>> {
-    return this.#send({ operation, request, caller }, this.isUpgraded ? nearest : retried)
+    return this.#send({ operation, request, caller }, nearest)
   }
 
   /**
@@ -125,7 +120,7 @@ export class Backend {
     request: Input<Name>,
     caller: ShardRequest['caller'],
   ): Promise<Output<Name>> {
-    if (this.members.cluster === undefined || !this.isUpgraded) return this.call(operation, request, caller)
+    if (this.members.cluster === undefined) return this.call(operation, request, caller)
     try {
       if (this.members.hasLeader) return await this.call(operation, request, caller, leaderPatienceMs)
     } catch (error) {

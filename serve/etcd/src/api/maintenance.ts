@@ -1,12 +1,11 @@
 /** Handlers for the MemberList, Status, MoveLeader and Snapshot RPCs. */
 
 import { type Call, type Peer, type Route, serverStream, unary } from '@orbitkv/grpc'
-import { allKeys } from '../key-range.ts'
 import type { RangePart } from '../shard/range.ts'
-import { type KeyPages, lockedAccounts, type Page, readContents, type Source } from '../transfer/contents.ts'
+import type { KeyPages, Page } from '../transfer/contents.ts'
 import { encodeSnapshot } from '../transfer/snapshot.ts'
 import { failures } from '../wire/failures.ts'
-import { RangeRequest, RangeResponse, type ResponseHeader } from '../wire/kv.ts'
+import { RangeResponse, type ResponseHeader } from '../wire/kv.ts'
 import { rpc } from '../wire/methods.ts'
 import type { Backend } from './backend.ts'
 import { memberIdOf } from './members.ts'
@@ -48,10 +47,7 @@ export function maintenanceRoutes(backend: Backend, clientUrls: (peer: Peer) => 
     }),
 
     unary(rpc.moveLeader, async (request, call) => {
-      // Check that the caller is an administrator. A node of cluster version 1 lacks `checkAdmin`, but `roleList` needs the same
-      // right.
-      const check = backend.isUpgraded ? 'checkAdmin' : 'roleList'
-      const { header, user = '' } = await backend.call(check, {}, backend.callerOf(call), call.remainingMs)
+      const { header, user = '' } = await backend.call('checkAdmin', {}, backend.callerOf(call), call.remainingMs)
       const by = { user, address: call.peer.address }
       try {
         if (cluster !== undefined || request.targetID !== header.member_id) {
@@ -66,8 +62,7 @@ export function maintenanceRoutes(backend: Backend, clientUrls: (peer: Peer) => 
     }),
 
     serverStream(rpc.snapshot, async (_, call) => {
-      const pages = backend.isUpgraded ? snapshotPages(backend, call) : pagesDuringUpgrade(backend, call)
-      for await (const blob of encodeSnapshot(pages)) {
+      for await (const blob of encodeSnapshot(snapshotPages(backend, call))) {
         call.send({ blob })
         await call.drained()
       }
@@ -85,19 +80,6 @@ async function* snapshotPages(backend: Backend, call: Call): AsyncGenerator<Page
     yield { ...page, ...others }
     others = { leases: [] }
   }
-}
-
-/**
- * Yields a snapshot's pages during a rolling upgrade. The leader may know only cluster version 1, which cannot return accounts.
- */
-async function* pagesDuringUpgrade(backend: Backend, call: Call): AsyncGenerator<Page> {
-  const caller = backend.callerOf(call)
-  const source: Source = (name, request) => backend.call(name, request as never, caller) as never
-  const { enabled } = await backend.call('authStatus', {}, caller)
-  const first = await backend.call('range', { ...RangeRequest.create(allKeys), mayPage: true }, caller)
-  backend.access.record('beginSnapshot', {}, { user: first.user ?? '', address: call.peer.address })
-  yield* readContents(source, keyPages(backend, first, call))
-  if (enabled) yield { revision: first.header.revision, leases: [], kvs: [], accounts: lockedAccounts }
 }
 
 /** Yields a snapshot's keys page by page. The shard keeps the snapshot's revision readable even if it is compacted. */

@@ -96,7 +96,7 @@ export class EtcdMetrics {
   /** Returns the metrics for etcd's `/metrics`. The store's metrics are omitted if no replica answers. */
   async etcdFamilies(backend: Backend): Promise<Family[]> {
     const { members } = backend
-    const replica = backend.isUpgraded ? await backend.callReplica('metrics', {}, 'server').catch(() => {}) : undefined
+    const replica = await backend.callReplica('metrics', {}, 'server').catch(() => {})
     const { user, system } = process.cpuUsage()
     return [
       gauge(

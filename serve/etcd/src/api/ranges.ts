@@ -59,8 +59,7 @@ export class Ranges {
     const sent = { ...request, mayPage: true }
     const caller = backend.callerOf(call)
     // Unlike etcd, do not treat a Txn with only comparisons as serializable: its client did not ask for a stale read.
-    const mayBeStale =
-      backend.isUpgraded && request.success.length + request.failure.length > 0 && isSerializable(request)
+    const mayBeStale = request.success.length + request.failure.length > 0 && isSerializable(request)
     const first = await (mayBeStale
       ? backend.callAny('serializableTxn', sent, caller)
       : backend.call('txn', sent, caller, call.remainingMs, call.job))

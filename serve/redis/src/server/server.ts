@@ -210,7 +210,7 @@ export class Server implements RedisServer, ServerView {
     const positions = this.isCluster && shard.isLeader ? shard.scans.toHandOver() : []
     if (lanes === undefined || positions.length === 0) return
     for (const position of positions) this.inheritedScans.add(position)
-    if (lanes.hasThirdVersion) await sendScans(lanes, positions)
+    await sendScans(lanes, positions)
   }
 
   localShard(id: number): RedisShard | undefined {

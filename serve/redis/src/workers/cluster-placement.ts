@@ -5,11 +5,11 @@
  * Invariant: no command is sent before the other node has confirmed that it leads the shard with the slots that the opener
  * expects, so a lane that fails to open has run nothing. A split closes the shard's lanes.
  *
- * From cluster version 6, all lanes that a worker opens to another share one connection.
+ * All lanes that a worker opens to another share one connection.
  */
 
 import { encodeText } from '@orbitkv/bytes'
-import { clusterVersions, type Router, type SlotMap, shardCountMax, workerOfShard } from '@orbitkv/routing'
+import { type Router, type SlotMap, shardCountMax, workerOfShard } from '@orbitkv/routing'
 import { loopback, Multiplexer } from '@orbitkv/routing/streams'
 import type { Clock, Connection } from '@orbitkv/runtime'
 import type { Client } from '../connection/client.ts'
@@ -221,7 +221,6 @@ export class ClusterPlacement implements Placement {
   }
 
   async #openStream(node: string): Promise<Connection | undefined> {
-    if (this.router.clusterVersion < clusterVersions.sixth) return this.#cluster.openStream(node)
     if (!this.#multiplexers.has(node)) {
       const retire = (): undefined => {
         if (this.#multiplexers.get(node) === opening) this.#multiplexers.delete(node)

@@ -3,13 +3,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
-import { clusterVersions } from '@orbitkv/routing'
 import { contentsOf } from '../collections/contents-suite.ts'
 import { RandomCommands } from '../server/random-commands-suite.ts'
 import { encode, TestClient } from '../server/server-suite.ts'
 import { notifyKeyEvents } from '../server/start.ts'
 import { TestCluster } from './cluster-suite.ts'
-import { Lane } from './lane.ts'
 
 /** The replies received so far, on one line and without string lengths. */
 function replies({ received }: TestClient): string {
@@ -396,17 +394,4 @@ test("after a failover, a cursor restarts its scan instead of matching one of th
   cluster.elect(0, 'b')
   await ask(atNextLeader, Array(2000).fill('SCAN 0 COUNT 2').join('; '))
   assert.equal((await page(client, `SCAN ${cursor}`))[1], '{s}a {s}b {s}c')
-})
-
-test('a lane asks for reports of waits only at cluster version 3, although it was opened earlier', async (t) => {
-  const cluster = await TestCluster.start(t)
-  const { router } = cluster.nodes.c.host
-  const sent = t.mock.method(Lane.prototype, 'sendWords')
-  const requests = (): number => sent.mock.calls.filter(({ arguments: [words] }) => words[1] === 'LOADS').length
-  router.clusterVersion = clusterVersions.second
-  const client = await cluster.connect('c')
-  assert.deepEqual([await ask(client, 'INCR s', 1500), requests()], [':1', 0])
-  router.clusterVersion = clusterVersions.third
-  await cluster.pass(2500)
-  assert.deepEqual([await ask(client, 'INCR s'), requests()], [':2', 1])
 })

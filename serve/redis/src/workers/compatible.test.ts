@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { type TestContext, test } from 'node:test'
 import { Loads, putChange } from '@orbitkv/engine'
-import { clusterVersions, Router } from '@orbitkv/routing'
+import { Router } from '@orbitkv/routing'
 import { preparedKeyspace } from '@orbitkv/transactions'
 import { redisConfig } from '../config.ts'
 import { Scripts } from '../scripts/scripts.ts'
@@ -248,25 +248,6 @@ test('a session reads what its script wrote on another shard', async (context) =
   assert.equal(await ask(client, `EVAL "return redis.call('INCR', 's')" 1 t; GET s`), ':1 1')
 })
 
-test('commands stay on one slot until every node is upgraded', async (context) => {
-  const cluster = await startCluster(context)
-  for (const { host } of Object.values(cluster.nodes)) host.router.clusterVersion = clusterVersions.fourth
-  const client = await cluster.connect('c')
-  assert.match(await ask(client, 'RPOPLPUSH s t; BLPOP s t 0'), /^-CROSSSLOT [a-zA-Z' ]+$/)
-  await ask(await cluster.connect('a'), 'RPUSH t job')
-  assert.match(flat(client.received), /\*2 t job$/)
-})
-
-test('a command waits for a new cluster to raise its version', async (context) => {
-  const cluster = await startCluster(context)
-  const client = await cluster.connect('c')
-  const { router } = cluster.nodes.c.host
-  router.clusterVersion = clusterVersions.initial
-  assert.equal(await ask(client, 'RPOPLPUSH s t'), '')
-  router.clusterVersion = clusterVersions.fifth
-  assert.equal(await ask(client, 'PING'), '$-1 +PONG')
-})
-
 test('by default, a transaction that a failover has aborted waits for the new leader', async (context) => {
   const cluster = await TestCluster.start(context)
   const client = await cluster.connect('c')
@@ -394,17 +375,6 @@ test('scripts and transactions count the subscribers of every server, without le
   cluster.nodes.c.server.closeLanes()
   await cluster.pass(100)
   assert.equal(await ask(a, publish, 1000), ':0')
-})
-
-test('subscribers from before an upgrade are counted after it', async (context) => {
-  const cluster = await startCluster(context)
-  const client = await cluster.connect('a')
-  for (const { host } of Object.values(cluster.nodes)) host.router.clusterVersion = clusterVersions.fourth
-  await ask(await cluster.connect('b'), 'SUBSCRIBE news')
-  assert.match(await ask(client, 'MULTI; PUBLISH news 1; EXEC'), /:0$/)
-  for (const { host } of Object.values(cluster.nodes)) host.router.clusterVersion = clusterVersions.fifth
-  await cluster.pass(1100)
-  assert.match(await ask(client, 'MULTI; PUBLISH news 1; EXEC'), /:1$/)
 })
 
 test('subscribers get concurrent messages in one order, also after the first server has gone', async (context) => {

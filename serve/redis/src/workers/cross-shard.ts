@@ -5,7 +5,7 @@
 
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
-import { clusterVersions, Intake, Job, type Reply, routingErrors } from '@orbitkv/routing'
+import { Intake, Job, type Reply, routingErrors } from '@orbitkv/routing'
 import { hasRoomForTransactions, ticketFor } from '@orbitkv/transactions'
 import { systemUser } from '../access/built-in-users.ts'
 import { isOn, rehearsalMsMax } from '../config.ts'
@@ -56,7 +56,6 @@ class WriteJob extends Job {
 export class CrossShardRequests {
   readonly #options: CrossShardOptions
   readonly #intake: Intake
-  #versionDeadlineMs: number | undefined
   #hasAdvised = false
 
   constructor(options: CrossShardOptions) {
@@ -67,7 +66,7 @@ export class CrossShardRequests {
   /** Whether any command or script may use keys of several shards. */
   get spansShards(): boolean {
     const { limits, placement } = this.#options
-    return isOn(limits, 'crossSlot') && (placement.router?.clusterVersion ?? 0) >= clusterVersions.fifth
+    return isOn(limits, 'crossSlot') && placement.router !== undefined
   }
 
   refusal(call: ClientCall, crossSlotText: string): CommandError {
@@ -80,16 +79,6 @@ export class CrossShardRequests {
     if (this.#hasAdvised || isOn(limits, 'crossSlot')) return
     this.#hasAdvised = true
     server.log('warn', 'a client got CROSSSLOT; give its keys one hash tag, or set redis.compatible = true')
-  }
-
-  /** A new cluster raises its version a moment after it starts to serve. Suspends a command that may need it until then. */
-  waitsForVersion(command: Command, call: ClientCall): boolean {
-    const { limits, placement, clock } = this.#options
-    if (placement.router?.clusterVersion !== clusterVersions.initial || !isOn(limits, 'crossSlot')) return false
-    this.#versionDeadlineMs ??= clock.monotonic() + limits.clusterTimeoutMs
-    if (clock.monotonic() > this.#versionDeadlineMs) return false
-    call.server.defer(command, call, clock.sleep(retryMs))
-    return true
   }
 
   /** Whether scripts and transactions without keys go to the leader of the only shard, where they can reach every key. */

@@ -130,7 +130,7 @@ export class FanOut {
       }
       this.#toServers(call, workers, { feed, fail: (error) => sink.fail(error) }, merge)
     } else if (isOnWorkerPort(call)) this.#toServers(call, [self], sink, merge)
-    else if (name === 'numpat' && this.#lanes.hasFifthVersion) {
+    else if (name === 'numpat') {
       this.#toEveryServer(client, [laneCommand, 'PATTERNS'], sink, (replies) =>
         integer(new Set(replies.flatMap(elementsOf).map(wordOf)).size),
       )

@@ -7,7 +7,7 @@
  */
 
 import { encodeText } from '@orbitkv/bytes'
-import { clusterVersions, type SlotMap } from '@orbitkv/routing'
+import type { SlotMap } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import { unknownRevision } from '@orbitkv/shard'
 import { isOn, type RedisLimits } from '../config.ts'
@@ -113,10 +113,7 @@ export class Forwarder {
     const deadlineMs = clock.monotonic() + limits.clusterTimeoutMs
     const map = placement.slots
     const isChecked =
-      revisions !== undefined &&
-      !request.isWrite &&
-      client.lastCommand?.flags.includes('readonly') === true &&
-      (placement.router?.clusterVersion ?? clusterVersions.fifth) >= clusterVersions.fifth
+      revisions !== undefined && !request.isWrite && client.lastCommand?.flags.includes('readonly') === true
     const attempt = (to: Sink, shard: number): void => {
       const target = (request.isReplicaRead ? placement.nearbyReplica(shard) : undefined) ?? shard
       const lane = request.isBlocking ? this.#lanes.private(client, shard) : this.#lanes.shared(target, mode, client)

@@ -4,7 +4,6 @@
  * element, and can therefore be repeated after any change of leader.
  */
 
-import { clusterVersions } from '@orbitkv/routing'
 import type { Placement } from './placement.ts'
 import { slotOfText } from './routed-keys.ts'
 import { type Await, type KeyState, serviceName } from './shard-messages.ts'
@@ -66,7 +65,7 @@ export class KeyWaits {
       waiter,
       database: name.charCodeAt(0),
       keys: [key],
-      ...(router.clusterVersion >= clusterVersions.fifth && { seen }),
+      seen,
     }
     return new Promise((resolve) => {
       queue.interrupt = seen > 0 ? () => resolve('interrupted') : undefined

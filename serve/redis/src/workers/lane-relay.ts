@@ -1,6 +1,6 @@
 /**
  * Relays a peer's lanes (connections for forwarded commands) to the right worker. This is needed for a peer that treats
- * this node as a single server, as a node of cluster version 1 does.
+ * this node as a single server, because it has yet to learn that the node has restarted with more workers.
  *
  * Invariant: bytes pass unchanged and in order, and closing one stream closes the others.
  */

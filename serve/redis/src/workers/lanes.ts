@@ -9,7 +9,6 @@
  * Invariant: the unanswered commands of a client for one target and mode are all on one lane, which keeps them in order.
  */
 
-import { clusterVersions } from '@orbitkv/routing'
 import { type Clock, every, type Timer } from '@orbitkv/runtime'
 import { type RedisLimits, scriptMsDefault } from '../config.ts'
 import type { Client } from '../connection/client.ts'
@@ -65,8 +64,6 @@ export class Lanes implements LaneHost {
   readonly #private = new Map<Client, Map<number, PrivateLane>>()
   #dedicated: Lane[] = []
   readonly #withCommands = new Set<Lane>()
-  /** The lanes that have yet to ask for reports of waits, which needs cluster version 3. */
-  readonly #unreported = new WeakSet<Lane>()
   readonly #stallCheck: Timer | undefined
   #isClosed = false
 
@@ -77,16 +74,6 @@ export class Lanes implements LaneHost {
 
   get isClosed(): boolean {
     return this.#isClosed
-  }
-
-  /** Whether every server knows the lane commands of cluster version 3. */
-  get hasThirdVersion(): boolean {
-    const { router } = this.#options.placement
-    return router === undefined || router.clusterVersion >= clusterVersions.third
-  }
-
-  get hasFifthVersion(): boolean {
-    return (this.#options.placement.router?.clusterVersion ?? 0) >= clusterVersions.fifth
   }
 
   /** Whether a command run directly on the shard could overtake one that the client has forwarded to it. */
@@ -130,15 +117,10 @@ export class Lanes implements LaneHost {
     const waitMs = placement.workers.includes(target) ? limits.clusterTimeoutMs : openMsMax
     const lane = new Lane(placement.connect(target, waitMs), this)
     switchMode(lane, defaultMode, mode)
-    if (target >= 0) this.#unreported.add(lane)
-    this.#askForLoads(lane)
+    if (target >= 0) lane.sendWords([laneCommand, 'LOADS'], discardReply)
     pool.lanes.push(lane)
     this.#pools.set(lane, pool)
     return lane
-  }
-
-  #askForLoads(lane: Lane): void {
-    if (this.hasThirdVersion && this.#unreported.delete(lane)) lane.sendWords([laneCommand, 'LOADS'], discardReply)
   }
 
   /**
@@ -266,7 +248,6 @@ export class Lanes implements LaneHost {
       lane.silentMs = lane.isBusy ? lane.silentMs + stallCheckMs : 0
       if (lane.silentMs > limits.clusterTimeoutMs + longerScriptMs + stallCheckMs)
         lane.close(new Error('the leader did not reply in time'))
-      if (!lane.isClosed) this.#askForLoads(lane)
     }
     this.backlog.update()
   }

@@ -16,7 +16,6 @@ const messageOverheadBytes = 64
 
 export class MessageOrder {
   readonly #options: LanesOptions
-  readonly #lanes: Lanes
   readonly #messages: Relays
   readonly #turns: Relays
   readonly #queue: { readonly words: Words; readonly done: (replies: Replies) => void }[] = []
@@ -27,13 +26,12 @@ export class MessageOrder {
 
   constructor(options: LanesOptions, lanes: Lanes) {
     this.#options = options
-    this.#lanes = lanes
     this.#messages = new Relays(lanes, options.clock)
     this.#turns = new Relays(lanes, options.clock)
   }
 
   get isOn(): boolean {
-    return isOn(this.#options.limits, 'orderedEffects') && this.#lanes.hasFifthVersion
+    return isOn(this.#options.limits, 'orderedEffects')
   }
 
   /** Whether publishers should wait for their replies before they send more. */

@@ -190,7 +190,6 @@ export class Router implements CommandRouter {
       client.recordWrite()
     }
     if (spread.kind === 'key') return this.#toSlot(command, call, slot)
-    if (this.#crossShard.waitsForVersion(command, call)) return true
     if (changesConnection(command)) client.recordSetup()
     this.#options.use(client, this.#options.shards.home, this.#placement.isCluster ? undefined : 'quorum')
     return this.#spread(command, call, spread)

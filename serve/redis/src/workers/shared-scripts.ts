@@ -32,7 +32,7 @@ export class SharedScripts {
   /** Sends the script of an EVALSHA ahead of it. */
   sendAhead({ name }: Command, args: Arguments, lane: Lane): void {
     const script = name.startsWith('evalsha') ? this.#scripts.find(args.text(1)) : undefined
-    if (script !== undefined && this.#lanes.hasFifthVersion) this.#sendOnce(script, lane)
+    if (script !== undefined) this.#sendOnce(script, lane)
   }
 
   #sendOnce(script: Script, lane: Lane): void {

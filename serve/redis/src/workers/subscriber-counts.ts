@@ -23,7 +23,6 @@ interface Peer extends Record<SubscriptionKind, Map<string, { readonly count: nu
 
 export class SubscriberCounts implements RemoteSubscribers {
   readonly #options: LanesOptions
-  readonly #lanes: Lanes
   readonly #channels: Channels
   readonly #relays: Relays
   readonly #peers = new Map<string, Peer>()
@@ -33,7 +32,6 @@ export class SubscriberCounts implements RemoteSubscribers {
 
   constructor(options: LanesOptions, lanes: Lanes, channels: Channels) {
     this.#options = options
-    this.#lanes = lanes
     this.#channels = channels
     this.#relays = new Relays(lanes, options.clock, () =>
       subscriptionKinds.flatMap((kind) => Array.from(channels.namesOf(kind), (name) => this.#wordsOf(kind, name))),
@@ -41,7 +39,7 @@ export class SubscriberCounts implements RemoteSubscribers {
   }
 
   get isOn(): boolean {
-    return isOn(this.#options.limits, 'scopeByPort') && this.#lanes.hasFifthVersion
+    return isOn(this.#options.limits, 'scopeByPort')
   }
 
   /** Starts the heartbeat, which also reaches the servers that have joined or restarted. */
