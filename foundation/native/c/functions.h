@@ -82,16 +82,6 @@ napi_value checksum(napi_env env, napi_callback_info info);
 napi_value checksum_by_tables(napi_env env, napi_callback_info info);
 napi_value checksum_many(napi_env env, napi_callback_info info);
 
-/* tls.c */
-/** Whether this process has the OpenSSL that the TLS functions need. */
-bool tls_ready(void);
-napi_value tls_context(napi_env env, napi_callback_info info);
-napi_value tls_open(napi_env env, napi_callback_info info);
-napi_value tls_receive(napi_env env, napi_callback_info info);
-napi_value tls_send(napi_env env, napi_callback_info info);
-napi_value tls_end(napi_env env, napi_callback_info info);
-napi_value tls_close(napi_env env, napi_callback_info info);
-
 /* http2.c */
 /** Returns an object with the HTTP/2 functions, or undefined if this process has no nghttp2. */
 napi_value load_http2(napi_env env, napi_callback_info info);

@@ -2,7 +2,7 @@
  * The addon's entry point, using Node-API version 9. src/index.ts has the types and documentation of its functions.
  *
  * It may be loaded in any number of workers. All state is per thread (mapping.c, pool.c), except for the CRC-32C tables,
- * the handler of SIGBUS (faults.c) and the function pointers to OpenSSL (tls.c), libuv (sockets.c) and nghttp2.
+ * the handler of SIGBUS (faults.c) and the function pointers to libuv (sockets.c) and nghttp2.
  */
 
 #include "arguments.h"
@@ -10,13 +10,6 @@
 #include "faults.h"
 #include "functions.h"
 #include "pool.h"
-
-/** Implements `hasTls`. It is a getter so that loading the addon does not spend 20 ms looking for OpenSSL. */
-static napi_value has_tls(napi_env env, napi_callback_info info) {
-  (void)info;
-  napi_value result;
-  return napi_get_boolean(env, tls_ready(), &result) == napi_ok ? result : NULL;
-}
 
 static napi_value reclaim_bus_errors(napi_env env, napi_callback_info info) {
   (void)env;
@@ -86,12 +79,6 @@ NAPI_MODULE_INIT() {
       FUNCTION("crc32c", checksum),
       FUNCTION("crc32cTables", checksum_by_tables),
       FUNCTION("crc32cMany", checksum_many),
-      FUNCTION("tlsContext", tls_context),
-      FUNCTION("tlsOpen", tls_open),
-      FUNCTION("tlsReceive", tls_receive),
-      FUNCTION("tlsSend", tls_send),
-      FUNCTION("tlsEnd", tls_end),
-      FUNCTION("tlsClose", tls_close),
       FUNCTION("socketsOpen", sockets_open),
       FUNCTION("socketAdd", socket_add),
       FUNCTION("socketWatch", socket_watch),
@@ -99,7 +86,6 @@ NAPI_MODULE_INIT() {
       FUNCTION("socketEnd", socket_end),
       FUNCTION("socketClose", socket_close),
       FUNCTION("loadHttp2", load_http2),
-      {"hasTls", NULL, NULL, has_tls, NULL, NULL, napi_enumerable, NULL},
       {"crc32cWay", NULL, NULL, NULL, NULL, implementation, napi_enumerable, NULL},
   };
   if (napi_define_properties(env, exports, sizeof properties / sizeof *properties, properties) != napi_ok) return NULL;

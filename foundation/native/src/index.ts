@@ -1,5 +1,5 @@
 /**
- * Types for the native addon: memory maps, non-blocking reads, locks, fdatasync, hardware CRC-32C, TLS, HTTP/2 and batched
+ * Types for the native addon: memory maps, non-blocking reads, locks, fdatasync, hardware CRC-32C, HTTP/2 and batched
  * socket reads.
  *
  * Only the disk and network implementations (foundation/runtime), the checksums (foundation/bytes) and gRPC use it. All
@@ -17,14 +17,6 @@ export { isAddressSpaceLimited } from './address-space.ts'
 export { type Http2Binding, http2Event, http2Outcome } from './http2.ts'
 
 export type NativeAdvice = 'normal' | 'random' | 'sequential' | 'will-need' | 'cold' | 'page-out' | 'huge-pages'
-
-/**
- * The certificates and settings that a server's TLS sessions share. It is freed by garbage collection, but open
- * sessions hold their own reference.
- */
-export interface TlsContext {
-  readonly kind: unique symbol
-}
 
 /**
  * What a queued job does. A write stores `data` at `offset`, and a truncation sets the size to `offset`. A creation makes the
@@ -158,51 +150,6 @@ export interface NativeBinding {
    */
   crc32cMany(seed: number, bytes: Uint8Array, spans: Uint32Array, count: number): void
   /**
-   * Whether this process has Node's OpenSSL 3, which the TLS functions require.
-   * @deprecated Use node:tls.
-   */
-  readonly hasTls: boolean
-  /**
-   * Creates the context that a server's sessions share. `certificate` (with its chain), `key` and `authorities` are PEM.
-   * `ciphers` and `suites` are NUL-terminated OpenSSL cipher lists for TLS 1.2 and 1.3. `clients` sets client
-   * certificates to 0 (not requested), 1 (optional but verified) or 2 (required). Throws if OpenSSL rejects any of them.
-   * @deprecated Use node:tls.
-   */
-  tlsContext(
-    certificate: Uint8Array,
-    key: Uint8Array,
-    authorities: Uint8Array,
-    clients: 0 | 1 | 2,
-    ciphers: Uint8Array,
-    suites: Uint8Array,
-  ): TlsContext
-  /**
-   * Opens a session with one client. It is freed by `tlsClose` or at thread exit.
-   * @deprecated Use node:tls.
-   */
-  tlsOpen(context: TlsContext): number
-  /**
-   * Decrypts `sealed[start, end)` into `plain`, which must be larger by one TLS record (16 KiB + 261 bytes). Returns 8
-   * times the plaintext length, plus flags: 1 if output is pending (see `tlsSend`), 2 if the handshake is complete, 4 if
-   * the client sent close_notify. Throws on a protocol error, after which an alert may be pending.
-   * @deprecated Use node:tls.
-   */
-  tlsReceive(session: number, sealed: Uint8Array, start: number, end: number, plain: Uint8Array): number
-  /**
-   * Encrypts `plain[start, end)` into `sealed` and returns the ciphertext length. `sealed` needs 100 extra bytes per 512
-   * bytes of plaintext (rounded up), the smallest record size that a client may request. With no plaintext, it copies the
-   * next part of the pending output, and returns 0 if there is none.
-   * @deprecated Use node:tls.
-   */
-  tlsSend(session: number, plain: Uint8Array, start: number, end: number, sealed: Uint8Array): number
-  /**
-   * Queues a close_notify alert.
-   * @deprecated Use node:tls.
-   */
-  tlsEnd(session: number): void
-  /** @deprecated Use node:tls. */
-  tlsClose(session: number): void
-  /**
    * Enables batched reads of this thread's sockets (`socketAdd`). Call it once per thread. Returns false if unsupported
    * (it needs Linux).
    *
@@ -265,12 +212,6 @@ const functionNames = [
   'crc32c',
   'crc32cTables',
   'crc32cMany',
-  'tlsContext',
-  'tlsOpen',
-  'tlsReceive',
-  'tlsSend',
-  'tlsEnd',
-  'tlsClose',
   'socketsOpen',
   'socketAdd',
   'socketWatch',
