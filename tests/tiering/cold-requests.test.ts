@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { isDeepStrictEqual } from 'node:util'
 import { MiB } from '@orbitkv/base'
-import { ColdValues } from '@orbitkv/engine'
+import { Loads } from '@orbitkv/engine'
 import { startRedis } from '@orbitkv/redis'
 import { realClock, realNetwork } from '@orbitkv/runtime'
 import { Redis } from 'ioredis'
@@ -30,7 +30,7 @@ for (const backend of backends) {
     await store.compact()
     await tiersOf(store).move('cold')
 
-    const { mock: waits } = t.mock.method(ColdValues.prototype, 'wait')
+    const { mock: waits } = t.mock.method(Loads.prototype, 'wait')
     const script = 'local all = {} for i, key in ipairs(KEYS) do all[i] = #redis.call("GET", key) end return all'
     const requests: [string, () => Promise<unknown>, unknown][] = [
       ['MGET', () => redis.mget(keys), values],

@@ -34,7 +34,6 @@ function countWaits(disk: SimulatedDisk): { count: number } {
         running++
         return file.write(...args).finally(() => running--)
       },
-      allocate: (offset, length) => blocking(() => file.allocate(offset, length)),
       wait: () => blocking(() => file.wait()),
       close: () => blocking(() => file.close()),
     }

@@ -12,7 +12,7 @@ export type { RestoredShardOptions } from './cluster/shard.ts'
 export { describeLoss, type Loss } from './cut.ts'
 export { restoreDirectory } from './directory.ts'
 export type { PlannedStore } from './path.ts'
-export { checkSet, cutOfTails, planStore, type RestoreSource, resolveSetMoment } from './plan.ts'
+export { checkSet, planStore, type RestoreSource, resolveSetMoment } from './plan.ts'
 export { pruneSet } from './prune.ts'
 export {
   BackupService,

@@ -10,28 +10,18 @@ import {
   StoreListing,
 } from '@orbitkv/backup'
 import { OrbitError } from '@orbitkv/base'
-import { highestCut } from '@orbitkv/regions'
 import { serviceShardMin } from '@orbitkv/routing'
 import type { BackupSet } from './catalog.ts'
 import { Lineage } from './lineage.ts'
 import { type PathOptions, type PlannedStore, pathTo } from './path.ts'
 import { slotMapOf } from './slots.ts'
-import type { BackupTail } from './tail.ts'
 import type { BackupTarget } from './target.ts'
-import { assertNoLostNeeds, suspectEndOf } from './unrecorded.ts'
 
 /** What is restored. */
 export interface RestoreSource extends Pick<PathOptions, 'ignoresChildren'> {
   readonly repository: BackupTarget
   readonly set: BackupSet
   readonly moment: Moment
-}
-
-/** @deprecated Use `cutAlone`, which also chooses the backups and lists the losses. */
-export function cutOfTails(tails: readonly BackupTail[], where: string): Map<number, number> {
-  const suspects = new Map(tails.map((tail) => [tail.shard, suspectEndOf(tail)]))
-  for (const tail of tails) assertNoLostNeeds(tail, (shard) => suspects.get(shard), where)
-  return highestCut(new Map(tails.map((tail) => [tail.shard, tail])))
 }
 
 /** Throws if a set lacks a shard or the record of one, or cannot be restored to this kind of point. */

@@ -39,7 +39,7 @@ export interface IntakeEntry {
   leave(): void
 }
 
-export interface Arrival extends Pick<Waiter, 'keepsOrder'> {
+export interface Arrival {
   /** Requests with the same value share their turns. */
   readonly connection?: unknown
   /** What the work passes to the router. */

@@ -13,8 +13,6 @@ export interface Waiter {
   /** On the monotonic clock. */
   readonly deadlineMs: number
   readonly group?: unknown
-  /** @deprecated All work keeps its order. */
-  readonly keepsOrder?: boolean | undefined
 }
 
 interface Turn extends PromiseWithResolvers<void> {

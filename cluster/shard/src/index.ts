@@ -17,7 +17,6 @@ export {
   readOwnership,
   slotKeyspacesOf,
 } from './ownership.ts'
-export { Pacer } from './pacer.ts'
 export type * from './service.ts'
 export { hasLostRevision, historiesOf, unknownRevision } from './session.ts'
 export {

@@ -51,10 +51,6 @@ class NativeDirectFile implements DirectFile {
     directPaths.add(path)
   }
 
-  allocate(offset: number, length: number): void {
-    this.#attempt('allocating', () => this.#native.fallocate(this.#fd, offset, length))
-  }
-
   async write(source: Uint8Array, length: number, offset: number, zeroBytes: number): Promise<void> {
     this.#assertOpen()
     try {

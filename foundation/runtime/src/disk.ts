@@ -28,8 +28,6 @@ export interface Disk {
    * `memory`, the first mapping at offset 0 aliases the file, so stray writes reach it, and other mappings are copies.
    */
   readonly kind: 'native' | 'javascript' | 'memory' | 'simulated'
-  /** @deprecated Any disk may queue its changes. It counts only for a truncation of a file that lacks `written`. */
-  readonly queuesWrites?: boolean
   open(path: string, mode: OpenMode): DiskFile
   /** Opens an existing file for direct writes. Returns undefined where the system or the file system lacks them. */
   openDirect?(path: string): DirectFile | undefined
@@ -149,8 +147,6 @@ export function changeNow(file: DiskFile, change: () => void): void {
  */
 export interface DirectFile {
   readonly closed?: Promise<void> | undefined
-  /** @deprecated Use `DiskFile.allocate`, which may be queued. */
-  allocate(offset: number, length: number): void
   /**
    * Writes a copy of `source[0, length)` and then `zeroBytes` zeros, within the file's size. All three numbers are
    * multiples of `directBlockBytes`. After a failure, any part of the range may have been written.

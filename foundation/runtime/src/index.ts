@@ -3,7 +3,6 @@
 export { AcceptGate } from './accept-gate.ts'
 export { noteLoadedStore } from './addon-warning.ts'
 export { afterMicrotasks, awaited, type Clock, inMicrotask, realClock, type Timer, type TimerOptions } from './clock.ts'
-export { blocking, removeOffLoop, renameOffLoop } from './deprecated.ts'
 export {
   changeNow,
   type DirectFile,

@@ -71,10 +71,6 @@ export function threadedDisk(native: NativeBinding): Disk | undefined {
   return overrideDisk(disk, queueChanges(disk, threadOf))
 }
 
-export function waitForWriteThreads(): void {
-  for (const thread of threadsByDevice.values()) thread.wait()
-}
-
 class WriteThread implements WriteQueue {
   readonly number: number
   readonly removed: RemovedFiles

@@ -5,7 +5,7 @@
  */
 
 import type { IncomingHttpHeaders } from 'node:http'
-import { type RequestRecord, slowHttpWords } from '@orbitkv/access'
+import type { RequestRecord } from '@orbitkv/access'
 import { andFinally, andThen, assert, type Eventually, OrbitError, orRejected, second } from '@orbitkv/base'
 import { type Arrival, type Intake, type IntakeEntry, Job } from '@orbitkv/routing'
 import { type Clock, TimeSlice } from '@orbitkv/runtime'
@@ -56,8 +56,6 @@ export interface DispatcherOptions {
   readonly onError: (error: unknown) => void
   /** Called when the status of a reply is known. */
   readonly onReply?: (route: string, status: number, durationMs: number, record?: RequestRecord) => void
-  /** @deprecated Read the access registry's slow log. */
-  readonly onSlow?: (words: readonly string[], durationMs: number, address: string) => void
 }
 
 interface Target {
@@ -113,7 +111,7 @@ export class Dispatcher {
 
   /** Like `dispatch`, but it returns a promise only if the request waits or fails. */
   dispatchAtOnce(incoming: Incoming): Eventually<Outgoing> {
-    const { clock, onReply, onSlow } = this.#options
+    const { clock, onReply } = this.#options
     const { path, target } = this.#resolve(incoming)
     if (target === undefined) return this.#notFound(path)
     const { route } = target
@@ -123,8 +121,6 @@ export class Dispatcher {
       if (route.isAudited === true) request.authenticated?.audit(route.name, outcomeOf(outgoing.status), path)
       const durationMs = clock.monotonic() - startedMs
       onReply?.(route.name, outgoing.status, durationMs, request.record)
-      const words = onSlow && slowHttpWords({ method: incoming.method, path }, durationMs)
-      if (words && request.authenticated) onSlow(words, durationMs, request.authenticated.address)
       return outgoing
     }
     const outgoing = orRejected(() => {
@@ -191,20 +187,19 @@ export class Dispatcher {
     const follows = intake !== ordered && connection !== undefined && ordered?.holdsBack(connection) === true
     if (intake === undefined && !follows) return this.#run(target, request, incoming, caller, startedMs)
     const run = (): Eventually<Outgoing> => this.#run(target, request, incoming, caller, startedMs)
-    const arrivalAt = (line: Intake): Arrival => ({
+    const arrival = (): Arrival => ({
       connection,
-      keepsOrder: line === ordered,
       timeoutMs: () => request.entry?.leftMs ?? timeoutOf(target, incoming.url),
       job: request.job,
       onClose: (end) => incoming.onClose(end),
     })
     const runIn = (own: Intake): Eventually<Outgoing> =>
-      andThen(own.enter(arrivalAt(own)), (entry) => {
+      andThen(own.enter(arrival()), (entry) => {
         request.entry = request.entry === undefined ? entry : { ...request.entry, ...entry }
         return andFinally(run, entry.leave)
       })
     if (!follows) return runIn(intake!)
-    return andThen(ordered.enter(arrivalAt(ordered)), (entry) => {
+    return andThen(ordered.enter(arrival()), (entry) => {
       entry.leave()
       request.entry = entry
       return intake === undefined ? run() : runIn(intake)

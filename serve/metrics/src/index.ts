@@ -14,7 +14,7 @@ export {
   writeMetrics,
 } from './families.ts'
 export { LoopLag } from './loop-lag.ts'
-export type { MachineFacts, MachineResources } from './machine.ts'
+export type { MachineResources } from './machine.ts'
 export { mergeFamilies } from './merge.ts'
 export { type MetricsOptions, type MetricsPage, startMetrics } from './page.ts'
 export { SlowTurns } from './slow-turns.ts'

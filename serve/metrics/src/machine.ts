@@ -6,6 +6,3 @@ export interface MachineResources {
   /** Free space on the disk of the store, or NaN if it is unknown. */
   readonly storageFreeBytes: number
 }
-
-/** @deprecated Use `MachineResources`. */
-export type MachineFacts = MachineResources

@@ -211,9 +211,6 @@ export function unauthenticatedLimitsOf({ lineBytesMax }: RedisLimits): ParserLi
   return { bulkBytesMax: 16 * KiB, argumentsMax: 10, lineBytesMax, frameBytesMax: 64 * KiB, isForStrangers: true }
 }
 
-/** @deprecated Use `unauthenticatedLimitsOf`. */
-export const strangerLimitsOf = unauthenticatedLimitsOf
-
 /** A host name could resolve to any address, so the only name accepted is `localhost`. */
 export function isLoopback(host: string): boolean {
   return host === 'localhost' || host === '::1' || /^(::ffff:)?127\.\d{1,3}\.\d{1,3}\.\d{1,3}$/.test(host)

@@ -3,22 +3,20 @@
 export type {
   AccessSettings,
   TlsListener,
-  /** @deprecated Use `TlsListener`. */
-  TlsListener as TlsDoor,
   UsersFile,
 } from '@orbitkv/access'
-export type { MachineFacts, MachineResources } from '@orbitkv/metrics'
+export type { MachineResources } from '@orbitkv/metrics'
 export { dealShards, shardOfSlot, slotOf, type Topology, type WorkerPlace } from '@orbitkv/routing'
 export type { Doorbell } from '@orbitkv/routing/streams'
 export { Crossing, type CrossingOptions, newRings, type Rings } from '@orbitkv/routing/streams'
 export type { Log, LogLevel } from '@orbitkv/runtime'
-export { placeOfKeys, storageIndexOfKeys } from './collections/keyspaces.ts'
+export { storageIndexOfKeys } from './collections/keyspaces.ts'
 export { isLoopback, type RedisLimits, redisConfig } from './config.ts'
 export { ClientCount } from './connection/client-count.ts'
 export type { ClusterMap } from './core/cluster-map.ts'
 export { describeKeyspace } from './core/disk-use.ts'
 export { redisVersion } from './core/version.ts'
-export type { RedisStats, ServerFacts, ServerInfo } from './core/view.ts'
+export type { RedisStats, ServerInfo } from './core/view.ts'
 export { redisErrors } from './errors.ts'
 export type { LocalArgument, LocalReply } from './server/local-call.ts'
 export type { HostedRedisOptions, RedisOptions, RedisServer } from './server/options.ts'

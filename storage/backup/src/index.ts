@@ -18,8 +18,6 @@ export {
   type Manifest,
   type ShardState,
   type StoreBackups,
-  /** @deprecated Use `StoreBackups`. */
-  type StoreBackups as History,
   type Unreadable,
 } from './manifest.ts'
 export { Miss, retryMisses } from './miss.ts'
@@ -39,11 +37,7 @@ export { readLog } from './read-log.ts'
 export { isKeyError } from './read-results.ts'
 export {
   BackupRepository,
-  /** @deprecated Use `BackupRepository`. */
-  BackupRepository as Vault,
   type BackupRepositoryOptions,
-  /** @deprecated Use `BackupRepositoryOptions`. */
-  type BackupRepositoryOptions as VaultOptions,
 } from './repository.ts'
 export {
   chooseId,

@@ -295,23 +295,6 @@ test('opening does not scan the history that was already dropped', async () => {
   await engine.close()
 })
 
-test('a table that implements warm is read only after its fetch', async () => {
-  const fetched = new Set<string>()
-  const openTable: OpenTable = async (context) => ({
-    ...(await fileTable(context)),
-    warm: ({ start }) =>
-      fetched.has(start.join()) ? undefined : Promise.resolve().then(() => void fetched.add(start.join())),
-  })
-  const engine = await openTableEngine('/store', { disk: simulatedServerDisk(), backend: 'file', openTable, config })
-  commit(engine, puts(0, 600))
-  fetched.clear()
-  assert.equal((await engine.getAsync(0, encodeText(keyOf(1))))?.valueBytes, 1)
-  assert.equal(fetched.size, 1)
-  for await (const record of engine.rangeAsync(0, { limit: 1 })) assert.equal(decodeText(copyKey(record)), keyOf(0))
-  assert.equal(fetched.size, 2)
-  await engine.close()
-})
-
 test('the error for a missing library includes its install command', async () => {
   const name = 'no-such-library'
   await assert.rejects(

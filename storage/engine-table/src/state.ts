@@ -89,8 +89,7 @@ export class TableState implements Sources {
   }
 
   get mayMiss(): boolean {
-    const { table } = this.stored
-    return table.mayMiss ?? table.warm !== undefined
+    return this.stored.table.mayMiss === true
   }
 
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined {

@@ -1,12 +1,11 @@
 /** Reads the versions in the table, and holds the metadata that describes them. Spec: docs/formats/table-v1.md */
 
 import { MiB } from '@orbitkv/base'
-import { decodeText, encodeText, keyAfter, ownBytes } from '@orbitkv/bytes'
+import { decodeText, encodeText } from '@orbitkv/bytes'
 import {
   defaultLimits,
   type Fault,
   faultOf,
-  Loads,
   type Table,
   type TableBatch,
   type TableCursor,
@@ -180,7 +179,6 @@ export class StoredVersions {
   }
 
   #cursor(range: TableRange): TableCursor {
-    this.#warm(range)
     try {
       return this.table.cursor(range)
     } catch (error) {
@@ -188,17 +186,7 @@ export class StoredVersions {
     }
   }
 
-  /** Turns the fetch of a table that implements `warm` into a miss. The read that follows reports any error. */
-  #warm(range: TableRange): void {
-    const fetched = Loads.mayMiss ? this.table.warm?.(range, range.entries ?? 1) : undefined
-    if (fetched !== undefined) Loads.throwMiss(fetched.catch(() => {}))
-  }
-
   #getScratchKey(keyBytes: number): Uint8Array | undefined {
-    if (this.table.warm !== undefined) {
-      const start = ownBytes(scratchKey, keyBytes)
-      this.#warm({ start, end: keyAfter(start), reverse: false })
-    }
     try {
       return this.table.get(scratchKey, 0, keyBytes)
     } catch (error) {

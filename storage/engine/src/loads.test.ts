@@ -29,18 +29,6 @@ function pages(): { read: (page: number) => void; blocked: number[] } {
   return { read, blocked }
 }
 
-test('the deprecated members still run an attempt, and `run` returns what a step made of its miss', async () => {
-  const { read, blocked } = pages()
-  const loads = new Loads()
-  loads.run(() => assert.throws(() => read(1), Loads.isMiss))
-  assert.notEqual(loads.miss, undefined)
-  await loads.wait()
-  loads.begin()
-  read(1)
-  loads.end()
-  assert.deepEqual([loads.miss, blocked], [undefined, []])
-})
-
 test('an attempt that has caught its miss can have no effect, and runs again', async () => {
   const { read } = pages()
   let [runs, effects] = [0, 0]

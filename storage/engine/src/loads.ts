@@ -289,50 +289,7 @@ export class Loads {
     if (running.#isProbing && running.#tier.chunks.size < chunksMax) return new Uint8Array(pointer.bytes)
     throw miss
   }
-
-  /** @deprecated Use `attempt`. */
-  run<Result>(step: () => Result): Result {
-    this.#begin()
-    try {
-      return step()
-    } finally {
-      this.#end()
-    }
-  }
-
-  /** @deprecated Use `attempt`. */
-  begin(): void {
-    this.#begin()
-  }
-
-  /** @deprecated Use `attempt`. */
-  end(): void {
-    assert(running === this, 'attempts end in the reverse order of their beginning')
-    this.#end()
-  }
-
-  /** @deprecated Use the result of `attempt`. */
-  get miss(): Error | undefined {
-    return this.#miss
-  }
-
-  set miss(miss: Error | undefined) {
-    this.#miss = miss
-  }
-
-  /** @deprecated Use `hasMissed`. */
-  static isMiss(error: unknown): boolean {
-    return running !== undefined && error === running.#miss
-  }
-
-  /** @deprecated Use `stage` or `forbidRestart`. */
-  static beforeEffect(): void {
-    Loads.forbidRestart()
-  }
 }
-
-/** @deprecated Use `Loads`. */
-export { Loads as ColdValues }
 
 /** The values that one request has read from the cold tier, or is fetching. */
 class TierValues {

@@ -178,13 +178,6 @@ export interface Table {
   ready?(): Promise<void> | undefined
   /** If `get` would miss, starts its load and returns the promise for `Loads.throwMiss`. Undefined promises nothing. */
   startLoad?(key: Uint8Array, start: number, end: number): Promise<void> | undefined
-  /**
-   * Fetches any remote data needed to read the first `entries` entries of a range. Returns undefined if there is
-   * nothing to fetch.
-   *
-   * @deprecated Throw a miss from `get` and the cursor instead.
-   */
-  warm?(range: TableRange, entries: number): Promise<void> | undefined
   /** Whether a small batch costs little more for each entry than a large one. */
   readonly prefersSmallWrites?: boolean
   /**

@@ -131,15 +131,6 @@ export class Log {
     this.blocks = this.#memory.blocks
   }
 
-  /** @deprecated Use `publisher`. */
-  get teller(): WatermarkPublisher | undefined {
-    return this.publisher
-  }
-
-  set teller(publisher: WatermarkPublisher | undefined) {
-    this.publisher = publisher
-  }
-
   randomUint32(): number {
     return this.#options.randomUint32()
   }
@@ -332,40 +323,6 @@ export class Log {
     }
   }
 
-  /** @deprecated Use `space.reserveFile`. */
-  get reserveFile(): LogSpace['reserveFile'] {
-    return this.space.reserveFile
-  }
-
-  /** @deprecated Use `space.stateHeadroomBytes`. */
-  get stateHeadroomBytes(): LogSpace['stateHeadroomBytes'] {
-    return this.space.stateHeadroomBytes
-  }
-
-  set stateHeadroomBytes(headroom: LogSpace['stateHeadroomBytes']) {
-    this.space.stateHeadroomBytes = headroom
-  }
-
-  /** @deprecated Use `space.reservedBytes`. */
-  get reservedBytes(): number {
-    return this.space.reservedBytes
-  }
-
-  /** @deprecated Use `space.lacksRoom`. */
-  get lacksRoom(): boolean {
-    return this.space.lacksRoom
-  }
-
-  /** @deprecated Use `space.budget`. */
-  budget(): ReturnType<LogSpace['budget']> {
-    return this.space.budget()
-  }
-
-  /** @deprecated Use `space.allocate`. */
-  withSpace<Result>(deletesOnly: boolean, allocate: () => Result): Result {
-    return this.space.allocate(deletesOnly, allocate)
-  }
-
   /** Whether `bytes` more can be appended without allocating. */
   hasRoom(bytes: number): boolean {
     return (
@@ -386,21 +343,6 @@ export class Log {
   /** Like `flush`, but blocks. It returns false for a sync that cannot block, or would do so for long. */
   flushNow(level: FlushLevel): boolean {
     return this.#writer.flushNow(level)
-  }
-
-  /** @deprecated Use `flushNow`. */
-  write(): void {
-    this.flushNow('written')
-  }
-
-  /** @deprecated Use `flushNow`. */
-  trySync(): boolean {
-    return this.flushNow('durable')
-  }
-
-  /** @deprecated Use `flush`. */
-  async sync(seal?: () => void): Promise<void> {
-    await this.flush('durable', seal)
   }
 
   /** Truncates the log at an address, in memory and on disk. Resolves once that is durable. */
@@ -452,7 +394,7 @@ export class Log {
         segment.file.truncate(address.bytes)
       }
       // A sync says why a queued truncation has failed. The flush below would retry, and keep the removed batches.
-      const isTruncated = (await segment.file.written?.()) ?? disk.queuesWrites !== true
+      const isTruncated = (await segment.file.written?.()) ?? true
       if (!isTruncated) await segment.file.sync()
     } catch (error) {
       throw this.poisonWith(error)

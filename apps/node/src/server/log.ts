@@ -22,9 +22,6 @@ const levels: readonly LogLevel[] = ['debug', 'info', 'warn', 'error']
 /** The structured fields of a log line. */
 export type LogFields = Readonly<Record<string, string | number | boolean>>
 
-/** @deprecated Use `LogFields`. */
-export type Facts = LogFields
-
 export interface Logger {
   /** The interface that lower-level packages accept. */
   readonly log: Log

@@ -8,7 +8,6 @@
 import { assert, type Random } from '@orbitkv/base'
 import { type DirectFile, directBlockBytes, directZeroBytesMax } from '../disk.ts'
 import { diskErrors } from '../errors.ts'
-import { writeZeros } from '../zeros.ts'
 import type { FileContext } from './disk-file.ts'
 import { type FileImage, sectorBytes } from './disk-image.ts'
 
@@ -41,13 +40,6 @@ export class SimulatedDirectFile implements DirectFile {
   /** The offset at which the running write ends; 0 if there is none. */
   get runningEnd(): number {
     return this.#running === undefined ? 0 : this.#running.offset + this.#running.bytes.length
-  }
-
-  allocate(offset: number, length: number): void {
-    this.#check()
-    // As on ext4, allocation waits for the running write.
-    this.#end()
-    writeZeros(this.#context, offset, length)
   }
 
   async write(source: Uint8Array, length: number, offset: number, zeroBytes: number): Promise<void> {

@@ -50,9 +50,6 @@ export function storageIndexOfKeys(keyspace: Keyspace): number | undefined {
   return storageIndex > 0 && storageIndex < databaseCount ? storageIndex : undefined
 }
 
-/** @deprecated Use `storageIndexOfKeys`. */
-export const placeOfKeys = storageIndexOfKeys
-
 /** The keyspace that Redis keys share with the embedded API. */
 export const redisKeyspace = keyspaceTable.store.data
 

@@ -29,9 +29,6 @@ export interface ServerInfo {
   readonly store: StoreStats
 }
 
-/** @deprecated Use `ServerInfo`. */
-export type ServerFacts = ServerInfo
-
 export interface RedisStats {
   connectionsReceived: number
   connectionsRejected: number

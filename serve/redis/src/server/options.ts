@@ -93,8 +93,6 @@ export interface RedisServer {
   families(machine: MachineResources): Family[]
   /** Runs a command with full permissions on the shard that has its keys. Rejects with the text of an error reply. */
   call(args: readonly LocalArgument[]): Promise<LocalReply>
-  /** @deprecated The access registry adds other protocols' requests to the slow log. */
-  noteSlow(words: readonly string[], durationMs: number, address: string): void
   /** Serves an internal connection that carries commands forwarded by another worker, or by this one. */
   acceptLane(connection: Connection, shard?: number): void
   /** Closes the internal connections to other shards. Call it after all workers have closed. */

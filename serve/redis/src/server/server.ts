@@ -174,11 +174,6 @@ export class Server implements RedisServer, ServerView {
     return callLocally((connection) => this.#connections.acceptClient(connection, systemUser), args)
   }
 
-  noteSlow(words: readonly string[], durationMs: number, address: string): void {
-    const { slowLog } = this.timings
-    if (slowLog.isSlowCommand(durationMs)) slowLog.addCommand({ time: this.clock.now(), durationMs, words, address })
-  }
-
   // ---- shards
 
   attach(source: ShardSource): RedisShard {

@@ -558,26 +558,6 @@ export class LearnedIndex {
     this.#changes++
   }
 
-  /** @deprecated Iterate instead. Sums `offset8` over up to `count` entries, starting at the current position. */
-  sumFrom(count: number): number {
-    let leaf = this.#leaf
-    let slot = this.#slot
-    let sum = 0
-    for (let left = count; left > 0 && leaf !== noNode; ) {
-      const words = this.#tree.wordsOf(leaf)
-      const base = this.#tree.word(leaf, nodeBase)
-      const end = base + this.#tree.word(leaf, nodeSlots) * slotWords
-      for (let at = base + slot * slotWords; at < end && left > 0; at += slotWords) {
-        if (words[at + slotA] === 0) continue
-        sum += words[at + slotB]
-        left--
-      }
-      leaf = this.#tree.word(leaf, nodeNext)
-      slot = 0
-    }
-    return sum
-  }
-
   /** Statistics on nodes, gaps and model errors, sampled from at most `nodesMax` nodes. */
   shape(nodesMax: number): TreeShape {
     return shapeOf(this.#tree, nodesMax)

@@ -20,8 +20,6 @@ export interface ModelOptions {
 interface ModelResult {
   engine: Engine
   model: ReferenceModel
-  /** @deprecated Use `model`. */
-  twin: ReferenceModel
 }
 
 const keyspaces = [0, 1, 7]
@@ -95,7 +93,7 @@ export async function runModel(start: Engine, options: ModelOptions): Promise<Mo
     await options.check?.(engine)
   }
   compareEngines(engine, model)
-  return { engine, model, twin: model }
+  return { engine, model }
 }
 
 function compareRead(engine: Engine, model: ReferenceModel, random: Random, someKey: () => Uint8Array): void {

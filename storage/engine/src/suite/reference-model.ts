@@ -176,10 +176,3 @@ export class ReferenceModel {
     return undefined
   }
 }
-
-/** @deprecated Use `ReferenceModel`. */
-export const Twin: typeof ReferenceModel = ReferenceModel
-/** @deprecated Use `ReferenceModel`. */
-export type Twin = ReferenceModel
-/** @deprecated Use `ModelRecord`. */
-export type TwinRecord = ModelRecord
