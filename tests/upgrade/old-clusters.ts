@@ -136,7 +136,7 @@ test('a node refuses to start beside nodes of 0.9.0, and those refuse the cluste
 
   await first.kill('SIGTERM')
   installations[0].install(root)
-  await assert.rejects(first.start(), /node n2 runs a release before 0\.10\.0.*cluster\.older_node_running/)
+  await assert.rejects(first.start(), /"error".*cluster\.older_node_running.*node n2 runs a release before 0\.10\.0/)
   installations[0].install(checkoutOf('6f0ed8a7'))
   await first.start()
   assert.equal((await cluster.untilHealthy()).version, 7)
@@ -146,7 +146,7 @@ test('a node refuses to start beside nodes of 0.9.0, and those refuse the cluste
   for (const installation of installations.slice(0, 2)) installation.install(root)
   await Promise.all([first.start(), second.start()])
   assert.equal((await cluster.status()).version, clusterVersionMin)
-  await assert.rejects(third.start(), /upgrade this node.*cluster\.node_too_old/)
+  await assert.rejects(third.start(), /cluster\.node_too_old.*upgrade this node/)
   installations[2].install(root)
   await third.start()
   await cluster.untilHealthy()
