@@ -1,4 +1,4 @@
-/** The server as a library, for programs that embed it, and the building blocks of the command line. */
+/** The building blocks of the command line, for tests and tools. */
 
 export { Arguments, parseArguments } from './cli/args/parse.ts'
 export { commands } from './cli/catalogue.ts'
@@ -7,5 +7,4 @@ export { differences, type Field, type Fields, type Schema, schemas } from './cl
 export { type ConfigFault, type ConfigNote, type Configuration, loadConfig } from './config/load.ts'
 export { cliErrors } from './errors.ts'
 export { type LogFields, type LogFormat, type Logger, makeLogger } from './server/log.ts'
-export { type Node, type NodeOptions, startNode } from './server/node.ts'
 export { version } from './version.ts'

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { type Network, realClock, realNetwork, realRandomUint32 } from '@orbitkv/runtime'
-import { markSelfChecked, Peers } from '@orbitkv/transport'
+import { type AppendBody, Peers } from '@orbitkv/transport'
 import type { NodeOptions } from './options.ts'
 import { WorkerState } from './worker-state.ts'
 import { Workers } from './workers.ts'
@@ -33,23 +33,22 @@ test('a forwarded append keeps its batches while later frames arrive', async (t)
     const options = { clock: realClock, nodeId: 'n', advertisedHost: host, listen, worker: { index, state } }
     const workers = new Workers(options as unknown as NodeOptions, peers)
     peers.name = { node: 'n' }
-    workers.handleShard<[number, Buffer]>(
+    workers.handleShard<AppendBody>(
       'append',
       ([shard]) => shard,
-      ([, batches]) => `${batches[0]} in worker ${index}`,
+      ([, , , batches]) => 10 * batches![0] + index,
     )
     return workers.listen(undefined)
   })
   const [{ peer }] = await Promise.all(listening)
-  const append = (shard: number, byte: number): Promise<string> => {
-    const batches = Buffer.of(byte)
-    markSelfChecked(batches)
-    return leader.call(peer, 'append', [shard, batches])
-  }
+  await leader.call(peer, 'ping')
+  /** The answer is ten times the byte that the handler has seen, plus its worker. */
+  const append = (shard: number, byte: number): Promise<number> =>
+    new Promise((onDurable, onError) => leader.append(peer, [shard, 'e', 0, Buffer.of(byte)], { onDurable, onError }))
   const forwarded = append(1, 7)
   // The two frames have the same layout, so the second overwrites the first one's batches.
-  assert.equal(await append(0, 8), '8 in worker 0')
+  assert.equal(await append(0, 8), 80)
   await Promise.all([append(0, 9), append(0, 9)])
   allowForwarding()
-  assert.equal(await forwarded, '7 in worker 1')
+  assert.equal(await forwarded, 71)
 })

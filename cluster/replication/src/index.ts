@@ -2,7 +2,6 @@
 
 export { dormantTicks } from './core/dormancy.ts'
 export {
-  chooseLeader,
   commonPosition,
   compareEntries,
   electLeader,

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { mock, test } from 'node:test'
-import { backUp, planShard } from '@orbitkv/backup'
+import { backUp, planReplicas } from '@orbitkv/backup'
 import {
   clusterStatus,
   type ForcedPlan,
@@ -299,8 +299,8 @@ drill(
     for (const { shard, revision } of points) assert.equal(revision, d.store(shard).publishedRevision)
 
     const vault = d.target.at('shard-000')
-    const replicas = await Promise.all((await vault.stores()).map(async (id) => (await vault.history(id)).manifests))
-    const earlier = planShard(replicas, { time: before.time }, vault.where)
+    const replicas = await Promise.all((await vault.stores()).map((id) => vault.history(id)))
+    const earlier = planReplicas(replicas, { time: before.time }, vault.where)
     assert.deepEqual([earlier.last.end.revision, earlier.revisionSeen], [before.revision, points[0].revision])
   },
 )

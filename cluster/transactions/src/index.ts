@@ -1,8 +1,7 @@
 /** Two-phase commit across shards, snapshots of all shards, and consistent cuts for backups and replicas. */
 
 export { hasRoomForTransactions, ticketFor } from './admission.ts'
-export { abortUndecided, consistentCut, resolveTransactions } from './cut.ts'
-export { transactionErrors } from './errors.ts'
+export { abortUndecided } from './cut.ts'
 export type { Ask, Decision, Outcome, Part, Participant, Plan, Vote } from './protocol.ts'
 export { dependenciesOf, dependencyOf, preparedKeyspace, readDecisions, readPrepared } from './records.ts'
 export { checkSize, coordinate, type TransactionServiceOptions, transactionService } from './service.ts'

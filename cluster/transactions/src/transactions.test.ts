@@ -9,8 +9,15 @@ import { Router, SlotMap } from '@orbitkv/routing'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { type Shard, ShardHost } from '@orbitkv/shard'
 import { EngineStore, type Store, storeConfig } from '@orbitkv/store'
-import { consistentCut, coordinate, resolveTransactions, transactionService } from './index.ts'
-import { decisionChange, dependencyChanges, preparedChanges, readDecisions, readPrepared } from './records.ts'
+import { abortUndecided, coordinate, transactionService } from './index.ts'
+import {
+  decisionChange,
+  dependenciesOf,
+  dependencyChanges,
+  preparedChanges,
+  readDecisions,
+  readPrepared,
+} from './records.ts'
 
 const slots = SlotMap.even(3)
 
@@ -88,6 +95,18 @@ async function restore(
   return stores
 }
 
+/** The highest revisions at or below `wanted` that meet the dependencies which each store records there. */
+function consistentCut(stores: Map<number, Store>, wanted: Map<number, number>): Map<number, number> {
+  const cut = new Map(wanted)
+  const isAhead = ([id, store]: [number, Store]) =>
+    [...dependenciesOf(store, cut.get(id))].some(([other, needed]) => needed > cut.get(other)!)
+  for (;;) {
+    const [id] = [...stores].find(isAhead) ?? []
+    if (id === undefined) return cut
+    cut.set(id, cut.get(id)! - 1)
+  }
+}
+
 test('from a consistent cut, recovery leaves every transaction on all shards or on none', async (context) => {
   const clock = new SimulatedClock()
   const random = new Random(1)
@@ -98,24 +117,22 @@ test('from a consistent cut, recovery leaves every transaction on all shards or 
   )
   await Promise.all([...calls, clock.advanceAwaiting(1000)])
   host.stop()
-  const totals = { committed: 0, aborted: 0, refused: 0 }
+  const totals = { committed: 0, aborted: 0, lowered: 0 }
   for (let round = 0; round < 12; round++) {
     const wanted = new Map(Array.from(original, ([id, { owner }]) => [id, random.between(1, owner.revision)]))
     const cut = consistentCut(original, wanted)
-    if (round < 3 && slots.shards.some((id) => cut.get(id) !== wanted.get(id))) {
-      await assert.rejects(resolveTransactions(await restore(context, clock, original, wanted)), {
-        code: 'transaction.inconsistent_cut',
-      })
-      totals.refused++
-    }
+    if (slots.shards.some((id) => cut.get(id) !== wanted.get(id))) totals.lowered++
     const stores = await restore(context, clock, original, cut)
     // A promoted replica recovers without it.
     if (round % 2 === 0) {
-      const { committed, aborted } = await resolveTransactions(stores)
-      totals.committed += committed
-      totals.aborted += aborted
-      const left = new Set([...stores.values()].flatMap(({ owner }) => readPrepared(owner).map(({ id }) => id)))
-      assert.equal(left.size, committed, 'only decided transactions keep their prepared parts')
+      const idsOf = (read: typeof readPrepared | typeof readDecisions) =>
+        new Set([...stores.values()].flatMap(({ owner }) => read(owner).map(({ id }) => id)))
+      const [prepared, decided] = [idsOf(readPrepared), idsOf(readDecisions)]
+      for (const store of stores.values()) await abortUndecided(store, decided)
+      const committed = [...prepared].filter((id) => decided.has(id))
+      assert.deepEqual([...idsOf(readPrepared)], committed, 'only decided transactions keep their prepared parts')
+      totals.committed += committed.length
+      totals.aborted += prepared.size - committed.length
     }
     const recovering = serve(stores, clock, random)
     await clock.advanceAwaiting(1000)

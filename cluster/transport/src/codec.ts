@@ -8,7 +8,6 @@
 
 import { types } from 'node:util'
 import { KiB } from '@orbitkv/base'
-import { align8 } from '@orbitkv/bytes'
 import { peerErrors } from './errors.ts'
 
 const tags = {
@@ -25,7 +24,6 @@ const tags = {
   map: 11,
   set: 12,
   date: 13,
-  attachment: 14,
 } as const
 const depthMax = 256
 /** Most strings are names of members. Up to this length, a loop costs less than a call of the UTF-8 codec. */
@@ -34,47 +32,24 @@ const shortTextMax = 24
 const recentTexts = new Array<string>(1024).fill('')
 
 const threadScratch = Buffer.allocUnsafeSlow(256 * KiB)
-const selfChecked = new WeakSet<Uint8Array>()
-
-/**
- * Declares that the receiver of these bytes verifies them by checksums of their own, so that a frame need not, and that
- * it uses or copies them before its handler first waits.
- */
-export function markSelfChecked(bytes: Uint8Array): void {
-  selfChecked.add(bytes)
-}
 
 /** Returns a new buffer whose first `headerBytes` are left for the caller to fill. */
 export function encode(value: unknown, headerBytes = 0): Buffer {
-  return encodeInto(Buffer.allocUnsafe(512), headerBytes, value, false).bytes
+  return encodeInto(Buffer.allocUnsafe(512), headerBytes, value)
 }
 
-/**
- * Encodes from `start` on, in a larger buffer if need be. With `mayAttach`, self-checked bytes follow the value, each at a
- * multiple of 8, so that they can be used where they arrive.
- */
-export function encodeInto(
-  target: Buffer,
-  start: number,
-  value: unknown,
-  mayAttach: boolean,
-): { bytes: Buffer; valueEnd: number } {
-  const writer = new Writer(target, start, mayAttach)
+/** Encodes from `start` on, in a larger buffer if need be. */
+export function encodeInto(target: Buffer, start: number, value: unknown): Buffer {
+  const writer = new Writer(target, start)
   writer.value(value, 0)
-  const valueEnd = writer.offset
-  writer.attach()
-  return { bytes: writer.buffer.subarray(0, writer.offset), valueEnd }
+  return writer.buffer.subarray(0, writer.offset)
 }
 
-/**
- * Byte strings in the result are views of `buffer`. Attachments are views of `payload`, where they follow the bytes of
- * `buffer`. Throws `peer.bad_message`.
- */
-export function decode(buffer: Buffer, start = 0, payload: Buffer = buffer): unknown {
-  const reader = new Reader(buffer, start, payload)
+/** Byte strings in the result are views of `buffer`. Throws `peer.bad_message`. */
+export function decode(buffer: Buffer, start = 0): unknown {
+  const reader = new Reader(buffer, start)
   const value = reader.value(0)
-  if (reader.offset !== buffer.length || reader.attachedEnd !== payload.length)
-    throw peerErrors.bad_message({ problem: 'trailing bytes' })
+  if (reader.offset !== buffer.length) throw peerErrors.bad_message({ problem: 'trailing bytes' })
   return value
 }
 
@@ -83,7 +58,7 @@ export function decode(buffer: Buffer, start = 0, payload: Buffer = buffer): unk
  * only cloning can preserve the message.
  */
 export function encodeForThread(value: unknown): ArrayBuffer | undefined {
-  const writer = new Writer(threadScratch, 0, false)
+  const writer = new Writer(threadScratch, 0)
   try {
     writer.value(value, 0)
   } catch {
@@ -96,7 +71,7 @@ export function encodeForThread(value: unknown): ArrayBuffer | undefined {
 /** Byte strings in the result are plain Uint8Arrays, as after cloning. */
 export function decodeFromThread(message: ArrayBuffer): unknown {
   const buffer = Buffer.from(message)
-  return new Reader(buffer, 0, buffer, true).value(0)
+  return new Reader(buffer, 0, true).value(0)
 }
 
 function viewOf({ buffer, byteOffset, length }: Uint8Array): DataView {
@@ -113,22 +88,11 @@ class Writer {
   /** Whether UTF-8 has changed a string. */
   hasLoneSurrogate = false
   #view: DataView
-  readonly #attachments: Uint8Array[] | undefined
 
-  constructor(buffer: Buffer, offset: number, mayAttach: boolean) {
+  constructor(buffer: Buffer, offset: number) {
     this.buffer = buffer
     this.#view = viewOf(buffer)
     this.offset = offset
-    this.#attachments = mayAttach ? [] : undefined
-  }
-
-  attach(): void {
-    for (const bytes of this.#attachments ?? []) {
-      const start = align8(this.offset)
-      this.#reserve(start + bytes.length)
-      this.buffer.fill(0, this.offset, start).set(bytes, start)
-      this.offset = start + bytes.length
-    }
   }
 
   value(value: unknown, depth: number): void {
@@ -193,11 +157,6 @@ class Writer {
   }
 
   #bytes(bytes: Uint8Array): void {
-    if (this.#attachments !== undefined && selfChecked.has(bytes)) {
-      this.#length(tags.attachment, bytes.length, 0)
-      this.#attachments.push(bytes)
-      return
-    }
     this.#length(tags.bytes, bytes.length, bytes.length)
     this.buffer.set(bytes, this.offset)
     this.offset += bytes.length
@@ -226,20 +185,16 @@ class Writer {
 
 class Reader {
   offset: number
-  attachedEnd: number
   readonly #buffer: Buffer
   readonly #view: DataView
-  readonly #payload: Buffer
   /** Set if byte strings are plain views of this memory, which the buffer fills. */
   readonly #memory: ArrayBufferLike | undefined
 
-  constructor(buffer: Buffer, offset: number, payload: Buffer, isPlain = false) {
+  constructor(buffer: Buffer, offset: number, isPlain = false) {
     this.#buffer = buffer
     this.#view = viewOf(buffer)
     this.#memory = isPlain ? buffer.buffer : undefined
-    this.#payload = payload
     this.offset = offset
-    this.attachedEnd = buffer.length
   }
 
   value(depth: number): unknown {
@@ -264,8 +219,6 @@ class Reader {
         return this.#text()
       case tags.bytes:
         return this.#bytes()
-      case tags.attachment:
-        return this.#attachment()
       case tags.array:
         return this.#list(depth)
       case tags.set:
@@ -307,13 +260,6 @@ class Reader {
     const length = this.#length()
     const start = this.#take(length)
     return this.#memory ? new Uint8Array(this.#memory, start, length) : this.#buffer.subarray(start, this.offset)
-  }
-
-  #attachment(): Buffer {
-    const start = align8(this.attachedEnd)
-    this.attachedEnd = start + this.#length()
-    if (this.attachedEnd > this.#payload.length) throw peerErrors.bad_message({ problem: 'truncated attachment' })
-    return this.#payload.subarray(start, this.attachedEnd)
   }
 
   #bigint(): bigint {

@@ -7,7 +7,6 @@ import { crc32 } from 'node:zlib'
 import { MiB, Random, seedsFor } from '@orbitkv/base'
 import type { Connection } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
-import { markSelfChecked } from './codec.ts'
 import { Link } from './link.ts'
 
 function readFrame(frame: Buffer): unknown {
@@ -18,7 +17,6 @@ function readFrame(frame: Buffer): unknown {
     [payload.length, crc32(payload.subarray(0, valueEnd))],
   )
   let at = 4
-  let attachedEnd = valueEnd
   const take = (bytes: number) => {
     at += bytes
     return payload.subarray(at - bytes, at)
@@ -39,15 +37,10 @@ function readFrame(frame: Buffer): unknown {
     11: () => new Map(list() as [unknown, unknown][]),
     12: () => new Set(list()),
     13: () => new Date(take(8).readDoubleLE()),
-    14() {
-      const start = 8 * Math.ceil(attachedEnd / 8)
-      attachedEnd = start + count()
-      return payload.subarray(start, attachedEnd)
-    },
   }
   const value = (): unknown => readers[take(1)[0]!]!()
   const message = value()
-  assert.deepEqual([at, attachedEnd], [valueEnd, payload.length])
+  assert.deepEqual([at, valueEnd], [payload.length, payload.length])
   return message
 }
 
@@ -55,7 +48,6 @@ function randomValue(random: Random, noise: Buffer, depth: number): unknown {
   const size = random.below(2 ** random.between(1, 19))
   const bytes = noise.subarray(size % 99, size)
   const some = () => Array.from({ length: random.below(6) }, () => randomValue(random, noise, depth + 1))
-  if (random.chance(2)) markSelfChecked(bytes)
   if (depth === 2 || random.chance(3))
     return random.pick([
       undefined,

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Connection } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
-import { markSelfChecked } from './codec.ts'
 import { Link } from './link.ts'
 
 /** Its connection holds on to all that it is given, as one whose peer does not read. */
@@ -26,57 +25,39 @@ function newLink(isAuthenticated = true) {
   return { link, sent, received, feed }
 }
 
-function selfChecked(...values: number[]): Buffer {
-  const bytes = Buffer.from(values)
-  markSelfChecked(bytes)
-  return bytes
-}
-
-test('self-checked bytes are attached as documented, except in the handshake', () => {
+test('a payload starts with its length as documented, except in the handshake', () => {
   const [first, second] = [false, true].map((isAuthenticated) => {
     const { link, sent } = newLink(isAuthenticated)
-    link.send([selfChecked(0xff)])
+    link.send([Buffer.of(0xff)])
     return Buffer.concat(sent).toString('hex')
   })
   assert.equal(first.slice(16), '09010000000801000000ff')
-  assert.equal(second, '11000000cacac2f60e00000009010000000e010000000000ff')
+  assert.equal(second, '0f00000091d1e5eb0f00000009010000000801000000ff')
 })
 
-test('frames that wait to be sent stay intact, and attachments arrive aligned', () => {
+test('frames that wait to be sent stay intact', () => {
   const [sender, receiver] = [newLink(), newLink()]
-  const messages = [
-    ['a', selfChecked(1, 2, 3), selfChecked(4)],
-    ['b'],
-    [Buffer.alloc(300_000, 5), selfChecked(6)],
-    ['c'],
-  ]
+  const messages = [['a', Buffer.of(1, 2, 3)], ['b'], [Buffer.alloc(300_000, 5)], ['c']]
   for (const message of messages) sender.link.send(message)
   for (const [index, bytes] of sender.sent.entries()) {
     receiver.feed(bytes)
     assert.deepEqual(receiver.received.slice(index), [messages[index]])
   }
-  const [[, ...attachments]] = receiver.received as Buffer[][]
-  assert.deepEqual(
-    attachments.map(({ byteOffset }) => byteOffset % 8),
-    [0, 0],
-  )
 })
 
-test('attachments share one receive buffer, and ordinary bytes outlive later frames', () => {
+test('the bytes of a message outlive later frames', () => {
   const [sender, receiver] = [newLink(), newLink()]
   const values = [10_000, 10_000, 5_000_000, 5_000_000].map((length, index) => Buffer.alloc(length, index))
-  for (const value of values) sender.link.send([value, selfChecked(1)])
+  for (const value of values) sender.link.send(value)
   for (const bytes of sender.sent) receiver.feed(bytes)
-  const received = receiver.received as Buffer[][]
-  assert.equal(received[0][1].buffer, received[1][1].buffer)
-  for (const [index, value] of values.entries()) assert.ok(value.equals(received[index][0]))
+  for (const [index, value] of values.entries()) assert.ok(value.equals(receiver.received[index] as Buffer))
 })
 
-test('a flipped bit outside an attachment and its padding delivers nothing', () => {
+test('a flipped bit delivers nothing', () => {
   const sender = newLink()
-  sender.link.send([selfChecked(0xff)])
+  sender.link.send([Buffer.of(0xff)])
   const frame = Buffer.concat(sender.sent)
-  for (let bit = 0; bit < 8 * (frame.length - 3); bit++) {
+  for (let bit = 0; bit < 8 * frame.length; bit++) {
     const { received, feed } = newLink()
     feed(frame.map((byte, index) => (index === bit >> 3 ? byte ^ (1 << (bit & 7)) : byte)))
     assert.deepEqual(received, [])

@@ -3,8 +3,8 @@
  *
  *   0 u32 payload bytes | 4 u32 CRC-32 of the payload | 8.. payload (empty in a keep-alive)
  *
- * After the handshake, a payload starts with a u32 that says how much of it the checksum covers. Self-checked bytes follow that.
- * Fixed frames (appends.ts) are built in place and go out together.
+ * After the handshake, a payload starts with a u32 that says how much of it the checksum covers. That is all of it, except in a
+ * fixed frame (appends.ts), whose batches have checksums of their own. Fixed frames are built in place and go out together.
  *
  * Replies that would make a long backlog are queued, and sent in parts as the peer reads them. A reply
  * can thus exceed a frame, and other messages pass it.
@@ -57,7 +57,6 @@ interface Part {
 }
 
 export class Link {
-  /** Self-checked bytes in the message are valid only during the call. */
   onMessage: (message: unknown) => void = () => {}
   /** The payload is valid only during the call. */
   onFixed: (payload: Buffer, checkedBytes: number) => void = () => {}
@@ -181,14 +180,8 @@ export class Link {
   #send(message: unknown, mayQueue: boolean): void {
     this.flush()
     if (this.#isClosed) return
-    const isPrefixed = this.isAuthenticated
-    const { bytes: frame, valueEnd } = encodeInto(
-      spare,
-      headerBytes + (isPrefixed ? prefixBytes : 0),
-      message,
-      isPrefixed,
-    )
-    if (isPrefixed) frame.writeUInt32LE(valueEnd - headerBytes, headerBytes)
+    const frame = encodeInto(spare, headerBytes + (this.isAuthenticated ? prefixBytes : 0), message)
+    if (this.isAuthenticated) frame.writeUInt32LE(frame.length - headerBytes, headerBytes)
     if (mayQueue && this.backlogBytes + frame.length > directBytesMax) {
       const payload = frame.subarray(headerBytes)
       checkSize(payload.length, Math.min(messageBytesMax, queuedBytesMax - this.#queuedBytes))
@@ -198,7 +191,7 @@ export class Link {
     }
     checkSize(frame.length - headerBytes, frameBytesMax)
     frame.writeUInt32LE(frame.length - headerBytes, 0)
-    frame.writeUInt32LE(crc32(frame.subarray(headerBytes, valueEnd)), 4)
+    frame.writeUInt32LE(crc32(frame.subarray(headerBytes)), 4)
     if (this.#write(frame, frame.buffer === spare.buffer)) spare = Buffer.allocUnsafeSlow(spareBytes)
   }
 
@@ -274,14 +267,14 @@ export class Link {
     this.#target = this.#header
     const start = this.isAuthenticated ? prefixBytes : 0
     const end = start > 0 && payload.length >= start ? payload.readUInt32LE(0) : payload.length
-    const value = payload.subarray(0, end)
-    if (end > payload.length || crc32(value) !== this.#header.readUInt32LE(4))
+    if (end > payload.length || crc32(payload.subarray(0, end)) !== this.#header.readUInt32LE(4))
       throw peerErrors.bad_message({ problem: 'checksum mismatch' })
     if (this.isAuthenticated && end > start && payload[start] >= fixedTagMin) {
       this.onFixed(payload, end)
       return
     }
-    const message = decode(payload.length > sharedPayloadBytesMax ? value : Buffer.from(value), start, payload)
+    if (end < payload.length) throw peerErrors.bad_message({ problem: 'trailing bytes' })
+    const message = decode(payload.length > sharedPayloadBytesMax ? payload : Buffer.from(payload), start)
     if (this.isAuthenticated && isPart(message)) this.#join(message)
     else this.onMessage(message)
   }
@@ -298,7 +291,7 @@ export class Link {
     if (this.#joinedBytes < total) return
     this.#joined = noBytes
     this.#joinedBytes = 0
-    this.onMessage(decode(payload.subarray(0, payload.readUInt32LE(0)), prefixBytes, payload))
+    this.onMessage(decode(payload, prefixBytes))
   }
 
   #tick(): void {

@@ -60,6 +60,6 @@ export {
   type ScheduleOptions,
   type ScheduleSource,
 } from './schedule.ts'
-export { planReplicas, planShard, removeSuperseded, type SetMember } from './sets.ts'
+export { planReplicas, removeSuperseded, type SetMember } from './sets.ts'
 export { type BackupFault, type BackupVerifyReport, verifyBackups } from './verify.ts'
 export { WithheldObjects } from './withheld.ts'

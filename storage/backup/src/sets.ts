@@ -10,8 +10,8 @@ import { OrbitError } from '@orbitkv/base'
 import type { HistoryStart } from '@orbitkv/engine'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import { backupErrors } from './errors.ts'
-import { historyOf, type LogPart } from './log-parts.ts'
-import type { Manifest, StoreBackups, Unreadable } from './manifest.ts'
+import { historyOf } from './log-parts.ts'
+import type { StoreBackups } from './manifest.ts'
 import { assertNoneNewer, endsOf, type Moment, planRestore, type RestorePlan, reaches, seenIn } from './plan.ts'
 import { anchorsOf, readEnds } from './prune.ts'
 import type { BackupRepository } from './repository.ts'
@@ -64,18 +64,6 @@ interface Candidate extends StoreBackups {
   readonly parting: HistoryStart['parent'] | undefined
   /** How far its backups reach in the history of the restore point. */
   readonly revision: number
-}
-
-/** Like `planReplicas`, with a list of each replica's manifests, unreadable manifests and log parts. */
-export function planShard(
-  replicas: readonly (readonly Manifest[])[],
-  moment: Moment,
-  where: string,
-  unreadable: readonly (readonly Unreadable[])[] = [],
-  parts: readonly (readonly LogPart[])[] = [],
-): RestorePlan {
-  const stores = replicas.map((manifests, i) => ({ manifests, unreadable: unreadable[i] ?? [], parts: parts[i] ?? [] }))
-  return planReplicas(stores, moment, where)
 }
 
 /**

@@ -39,7 +39,7 @@ export interface DataDirectory {
 }
 
 /** The layout of an unsharded server. It takes no lock, because the store locks its own directory. */
-export const singleStore: DataDirectory = unlocked({ kind: 'single', shardsByWorker: [[0]], nodeId: '' })
+const singleStore: DataDirectory = unlocked({ kind: 'single', shardsByWorker: [[0]], nodeId: '' })
 
 export async function openDataDirectory({ config, clock }: NodeOptions, disk: Disk): Promise<DataDirectory> {
   const path = config.get('persistence.mmap.data_dir')

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { admits, chooseLeader, commonPosition } from './epochs.ts'
+import { admits, commonPosition, electLeader } from './epochs.ts'
 import { Progress } from './progress.ts'
 import { isQuorum } from './quorum.ts'
 
@@ -20,16 +20,11 @@ test('a fence refuses lower epochs and a second election of its own', () => {
 })
 
 test('a later epoch beats a longer log', () => {
-  assert.equal(
-    chooseLeader(
-      [
-        { replica: 'a', epoch: 1, position: 9 },
-        { replica: 'b', epoch: 2, position: 3 },
-      ],
-      () => 0,
-    ),
-    'b',
-  )
+  const heads = [
+    { replica: 'a', epoch: 1, position: 9 },
+    { replica: 'b', epoch: 2, position: 3 },
+  ]
+  assert.equal(electLeader({ members: ['a', 'b'] }, heads)?.replica, 'b')
 })
 
 test('logs are cut where their histories part', () => {

@@ -53,11 +53,6 @@ export function admits(current: Fence, offered: Fence): boolean {
   return offered.epoch > current.epoch || offered.election === current.election
 }
 
-/** The most advanced log; among equals, the one with the lowest rank. `heads` must come from a fenced quorum. */
-export function chooseLeader(heads: readonly LogHead[], rank: (replica: ReplicaId) => number): ReplicaId {
-  return bestFirst(heads, rank)[0].replica
-}
-
 /**
  * Returns the best replica that these fenced replicas' heads prove to have every committed entry, if there is one. A
  * replica with an obstacle is the last resort.
