@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { backupErrors } from '@orbitkv/backup'
 import { second } from '@orbitkv/base'
 import { type ForcedPlan, recoverCluster } from '@orbitkv/cluster'
 import { faults } from '@orbitkv/simulation'
@@ -104,14 +105,15 @@ test('a node that cannot cut backups still restores them, and the plan says so',
     await loseMajority(life, 1, 0)
     const client = life.primary.connect()
     const call = client.peers.call.bind(client.peers)
-    const callAsUnknown: typeof call = (peer, method, body) => call(peer, method.replace('backup-cut', 'unknown'), body)
-    t.mock.method(client.peers, 'call', callAsUnknown)
+    const failCut: typeof call = (peer, method, body) =>
+      method === 'backup-cut' ? Promise.reject(backupErrors.none({ where: 'the target' })) : call(peer, method, body)
+    t.mock.method(client.peers, 'call', failCut)
     t.mock.method(life.primary, 'connect', () => client)
     const plans = await recoverFromBackups(life, [0, 1])
     assert.deepEqual(
       plans.map(({ tornWith }) => tornWith),
       [[1], [0]],
     )
-    assert.match(plans[0].losses.join(), /cannot be cut together: .* runs an earlier release/)
+    assert.match(plans[0].losses.join(), /cannot be cut together: .*the target/)
     assert.ok(await life.until(() => plans.every(({ id }) => life.primary.cluster.leaderOf(id) !== undefined)))
   }, shape))
