@@ -23,7 +23,7 @@ import { http } from './http/main.ts'
 import { orders } from './orders/main.ts'
 import { overload } from './overload/main.ts'
 import { redis } from './redis/main.ts'
-import { release, strict } from './release/main.ts'
+import { release } from './release/main.ts'
 import { size } from './size/main.ts'
 import { start } from './start/main.ts'
 import { steady } from './steady/main.ts'
@@ -48,7 +48,6 @@ const benches: readonly Bench[] = [
   actors,
   orders,
   release,
-  strict,
 ]
 
 const usage = `usage: npm run bench -- NAME [options]

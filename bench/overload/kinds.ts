@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { rpc } from '@orbitkv/etcd'
 import { GrpcClient } from '@orbitkv/grpc'
-import { actorsOf, asDatabase, type ClientDatabase, connect, jsonOf, utf8 } from 'orbitkv/client'
+import { actorsOf, asDatabase, type Client, connect, jsonOf, utf8 } from 'orbitkv/client'
 import { connectOrders } from 'orbitkv/orders'
 import { RawClient } from '../../tests/redis/resp.ts'
 import type { Counter } from '../actors/counter.ts'
@@ -33,12 +33,12 @@ let count = 0
 const newKey = (): string => `${process.pid}:${count++}`
 const newKeys = (): string[] => Array.from({ length: 20 }, newKey)
 
-function usersOf(db: ClientDatabase) {
+function usersOf(db: Client) {
   const byEmail = { by: ({ email }: { email: string }) => email, unique: true } as const
   return db.keyspace('users', { key: utf8, value: jsonOf<{ email: string }>(), indexes: { byEmail } })
 }
 
-function throughClient(title: string, callOf: (db: ClientDatabase) => Call | Promise<Call>): Kind {
+function throughClient(title: string, callOf: (db: Client) => Call | Promise<Call>): Kind {
   return { title, connect: async ({ http }) => callOf(asDatabase(await connect(http[0]))) }
 }
 

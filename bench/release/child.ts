@@ -7,7 +7,6 @@ import { serveSteps } from '../harness/steps.ts'
 
 const load = <Module>(name: string): Promise<Module> => import(join(process.argv[2], 'apps/orbitkv/src', name))
 
-const strictness = process.argv[3] === 'strict' ? { strict: true } : {}
 const keys = Array.from({ length: 100_000 }, (_, index) => `key:${String((index * 7919) % 100_000).padStart(12, '0')}`)
 const value = Buffer.alloc(100, 'x')
 const batchKeys = 1000
@@ -46,7 +45,7 @@ async function putBatches(count: number): Promise<number> {
 
 serveSteps({
   async open({ path, durability }: { path: string; durability: Library.Durability }) {
-    store = await (await load<typeof Library>('index.ts')).open(path, { durability, ...strictness })
+    store = await (await load<typeof Library>('index.ts')).open(path, { durability })
     await putBatches(keys.length)
   },
   get(count: number) {
@@ -64,7 +63,7 @@ serveSteps({
     repeat(count, 1, () => store.transact((transaction) => transaction.put(nextKey(), transaction.get(nextKey())!))),
   async openKeyspace(path: string) {
     const { open, utf8, json } = await load<typeof Library>('index.ts')
-    store = await open(path, { durability: 'none', ...strictness })
+    store = await open(path, { durability: 'none' })
     users = store.keyspace('users', { key: utf8, value: json, indexes: { byKey: { by: (_, key) => key } } })
     await repeat(keys.length, 128, () => users.put(nextKey(), user))
   },
@@ -84,7 +83,7 @@ serveSteps({
   },
   typedPut: (count: number) => repeat(count, 1, () => users.put(nextKey(), user)),
   async connect(url: string) {
-    client = await (await load<typeof ClientLibrary>('client.ts')).connect(url, strictness)
+    client = await (await load<typeof ClientLibrary>('client.ts')).connect(url)
     await repeat(keys.length, 128, () => client.put(nextKey(), value))
   },
   clientGet: (count: number) => repeat(count, 128, () => client.get(nextKey())),

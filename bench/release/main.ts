@@ -1,5 +1,5 @@
 /**
- * Compares this checkout with a release, or with itself under `strict`, in CPU time for each operation of the hot paths. Two
+ * Compares this checkout with a release in CPU time for each operation of the hot paths. Two
  * processes of the same code can differ by a tenth, depending on what the compiler made of them, so both sides start anew every
  * few rounds.
  */
@@ -28,15 +28,6 @@ export const release: Bench = {
     const { release: other = lastRelease } = options
     return compare(options, release.parts, other, [{ checkout: root }, { checkout: checkoutOf(other) }])
   },
-}
-
-export const strict: Bench = {
-  name: 'strict',
-  question: 'What does the option strict cost?',
-  parts: ['embedded', 'keyspace', 'client'],
-  keysMin: 1,
-  run: (options) =>
-    compare(options, strict.parts, 'without strict', [{ checkout: root, strict: true }, { checkout: root }]),
 }
 
 async function compare(

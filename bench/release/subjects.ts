@@ -12,7 +12,6 @@ import { StepChild } from '../harness/steps.ts'
 
 export interface Place {
   readonly checkout: string
-  readonly strict?: boolean
   /** An empty folder for the data. */
   readonly folder: string
 }
@@ -130,8 +129,8 @@ function serve({ checkout, folder }: Place, flags: readonly string[]): Promise<S
   return startServer(flags, { folder, launcher: join(checkout, 'apps/node/bin/orbit.js'), nodeFlags: sourceFlags })
 }
 
-function startChild({ checkout, strict }: Place): StepChild {
-  return new StepChild(join(import.meta.dirname, 'child.ts'), [checkout, strict ? 'strict' : ''])
+function startChild({ checkout }: Place): StepChild {
+  return new StepChild(join(import.meta.dirname, 'child.ts'), [checkout])
 }
 
 async function stopChild(child: StepChild): Promise<void> {

@@ -15,7 +15,7 @@ import { kvService } from '@orbitkv/kv'
 import { routingErrors } from '@orbitkv/routing'
 import { injectFaults, type RunningWorker, type RunResult, SimulatedCluster, splitAtRandom } from '@orbitkv/simulation'
 import { transactionService } from '@orbitkv/transactions'
-import { asDatabase, type ClientDatabase, jsonOf, type Snapshot, u64, utf8 } from 'orbitkv/client'
+import { asDatabase, type Client, jsonOf, type Snapshot, u64, utf8 } from 'orbitkv/client'
 import { platformOf } from './simulated-client.ts'
 
 const healthyMs = 300
@@ -88,7 +88,7 @@ function disturbMessages({ host: { router }, process }: RunningWorker, random: R
   }
 }
 
-function keyspacesOf(db: ClientDatabase) {
+function keyspacesOf(db: Client) {
   const indexes = { byBalance: { by: (balance: number) => balance } }
   return {
     accounts: db.keyspace('accounts', { key: utf8, value: u64, indexes }),
@@ -101,7 +101,7 @@ class ReportWorkload {
   /** The snapshots, counts and read-only transactions that were checked. */
   reports = 0
   readonly #cluster: SimulatedCluster
-  readonly #db: ClientDatabase
+  readonly #db: Client
   readonly #spaces: ReturnType<typeof keyspacesOf>
   readonly #weather: Weather
   readonly #history: HistoryTransaction<ListOperation>[] = []
@@ -109,7 +109,7 @@ class ReportWorkload {
   readonly #own = new Map(ownLists.map((key): [string, number[]] => [key, []]))
   #count = 0
 
-  constructor(cluster: SimulatedCluster, db: ClientDatabase, weather: Weather) {
+  constructor(cluster: SimulatedCluster, db: Client, weather: Weather) {
     this.#cluster = cluster
     this.#db = db
     this.#spaces = keyspacesOf(db)

@@ -262,12 +262,8 @@ const definitionChecks: Checks<keyof OrbitKeyspaceOptions<unknown>, OrbitDatabas
   async value(db) {
     const salt = Buffer.from('c0ffee', 'hex')
     const salts = db.keyspace(unique())
-    const refusal = { code: 'store.invalid_value', message: /new Uint8Array\(buffer\)/ }
-    await assert.rejects(salts.put('a', { salts: new Set([salt]) }), refusal)
-    await assert.rejects(
-      salts.merge('a', () => salt),
-      refusal,
-    )
+    await salts.put('a', { salts: new Set([salt]) })
+    assert.deepEqual(await salts.get('a'), { salts: new Set([salt]) })
     await salts.put('a', new Uint8Array(salt))
     assert.deepEqual(await salts.get('a'), Uint8Array.of(0xc0, 0xff, 0xee))
     await db.keyspace(unique(), { value: bytes }).put('a', salt)

@@ -12,7 +12,6 @@ import { msgpack, open, openDatabase, restore, structured, utf8 } from 'orbitkv'
 import { defineActor, openActors } from 'orbitkv/actors'
 import { connect } from 'orbitkv/client'
 import { openOrders } from 'orbitkv/orders'
-import { warningsOf } from '../strict/places.ts'
 import { root, temporaryFolder } from '../support/files.ts'
 import { quick } from './places.ts'
 
@@ -56,8 +55,8 @@ test('a mistake is refused in every place, and creates no directory', async (t) 
   const path = join(temporaryFolder(t).path, 'shop')
   const { url } = await serve(t, await openShards(t))
   for (const where of [path, url]) {
-    for (const options of [{ pasword: 'x' }, { strict: false }])
-      await assert.rejects(openDatabase(where, options as object), { code: 'store.unknown_option' })
+    await assert.rejects(openDatabase(where, { pasword: 'x' } as object), { code: 'store.unknown_option' })
+    await assert.rejects(openDatabase(where, { strict: false } as object), { code: /bad_argument$/ })
     await assert.rejects(openDatabase(where, null as never), { code: 'store.bad_argument' })
   }
   await assert.rejects(openDatabase(url, { readOnly: true }), { code: 'store.bad_argument' })
@@ -67,11 +66,11 @@ test('a mistake is refused in every place, and creates no directory', async (t) 
   assert.deepEqual([path, '127.0.0.1:8080'].filter(existsSync), [])
 })
 
-test('an option that only a store or only a client has is refused by both', async (t) => {
+test('an embedded database refuses the options of a store and of a client, and a served one those of a store', async (t) => {
   for (const where of [temporaryFolder(t).path, (await serve(t, await openShards(t))).url]) {
     const db = await openDatabase(where, quick)
     const users = db.keyspace('users')
-    for (const options of [{ durability: 'none' }, { timeout: 1000 }] as object[]) {
+    for (const options of [{ durability: 'none' }, ...(db.isEmbedded ? [{ timeout: 1000 }] : [])] as object[]) {
       const calls = [
         users.put('ada', 1, options),
         Reflect.apply(users.get, users, ['ada', options]),
@@ -87,7 +86,7 @@ test('an option that only a store or only a client has is refused by both', asyn
 test('actors, orders and backups use the same store, and open reads its keyspaces', async (t) => {
   const [path, backups, copy] = ['data', 'backups', 'copy'].map((name) => join(temporaryFolder(t).path, name))
   const Counter = defineActor({ name: 'counter', state: () => ({ n: 0 }), methods: { add: (ctx) => ++ctx.state.n } })
-  const actors = await openActors(path, { actors: [Counter], store: { ...small, strict: true } })
+  const actors = await openActors(path, { actors: [Counter], store: small })
   t.after(() => actors.close())
   const db = await openDatabase(actors.store)
   const orders = await openOrders(db.store, { instruments: { TEA: { tick: '1', lot: '1' } } })
@@ -101,32 +100,20 @@ test('actors, orders and backups use the same store, and open reads its keyspace
   await restore(backups, copy)
   const store = await open(copy, small)
   assert.deepEqual(store.keyspace('users', { key: utf8, value: structured() }).get('ada'), new Date(1))
-  await assert.rejects(openDatabase(store), { code: 'store.bad_argument', message: /strict: true/ })
   await store.close()
 })
 
-test('open and connect still store a Buffer, with one warning', async (t) => {
-  const warnings = warningsOf(t)
-  const store = await open(temporaryFolder(t).path, { ...small, strict: true, share: true })
+test('structured keeps a Buffer, and a codec that would change one refuses it', async (t) => {
+  const store = await open(temporaryFolder(t).path, { ...small, share: true })
   const client = await connect(store.path)
   const salt = Buffer.of(1)
-  await store.keyspace('packed', { key: utf8, value: msgpack(new Packr()) }).put('a', { salt })
-  assert.equal(warnings.length, 1)
+  const packed = store.keyspace('packed', { key: utf8, value: msgpack(new Packr()) })
+  await assert.rejects(packed.put('a', { salt }), { code: 'store.invalid_value' })
   const definition = { key: utf8, value: structured() }
   for (const salts of [store.keyspace('salts', definition), client.keyspace('salts', definition)]) {
     await salts.put('a', { salt })
-    assert.deepEqual(await salts.get('a'), { salt: Uint8Array.of(1) })
+    assert.deepEqual(await salts.get('a'), { salt })
   }
-  assert.match(warnings.join(), /^ORBIT_LOSSY_CODEC: [^,]*Buffer[^,]*$/)
   await client.close()
   await store.close()
-})
-
-test('a client without strict still commits a transaction that writes despite readOnly, with a warning', async (t) => {
-  const warnings = warningsOf(t)
-  const client = await connect((await serve(t, await openShards(t, 2))).url)
-  await client.transact((tx) => tx.put('a', '1'), { readOnly: true })
-  assert.equal(await client.has('a'), true)
-  assert.match(warnings.join(), /^ORBIT_UNKNOWN_OPTION: .*readOnly/)
-  await client.close()
 })

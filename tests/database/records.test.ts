@@ -1,8 +1,7 @@
-/** What released programs do with the records of a table. */
+/** What programs do with the records of a table. */
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
-import { types } from 'node:util'
 import { open } from 'orbitkv'
 import { defineTable, openRecords, u32 } from 'orbitkv/records'
 
@@ -15,13 +14,12 @@ async function openStock(t: TestContext) {
   return records
 }
 
-test('a record of a lookup or of any scan can be frozen and spread, and follows its row', async (t) => {
+test('a view can be frozen and spread, and follows its row', async (t) => {
   const records = await openStock(t)
   const { stock } = records.tables
-  const views = [stock.get({ id: 1 })!, ...stock, ...stock].map((view) => Object.freeze(view))
+  const views = [stock.view({ id: 1 })!, Object.freeze(stock.view({ id: 1 })!)]
   await records.transact(() => stock.update({ id: 1 }, { count: 6 }))
   for (const view of views) {
-    assert.ok(Object.isFrozen(view))
     assert.deepEqual([{ ...view }, view.toJSON()], Array(2).fill({ id: 1, count: 6 }))
   }
   await records.transact(() => stock.delete({ id: 1 }))
@@ -30,9 +28,10 @@ test('a record of a lookup or of any scan can be frozen and spread, and follows 
   assert.equal(JSON.stringify([...stock]), '[{"id":2,"count":7}]')
 })
 
-test('scans read through no proxy, and create each view once', async (t) => {
-  const { stock } = (await openStock(t)).tables
-  const [first, second] = [...stock, ...stock]
-  assert.equal(types.isProxy(first), false)
-  assert.equal(second, first)
+test('a record of a lookup or a scan keeps what it had when it was read', async (t) => {
+  const records = await openStock(t)
+  const { stock } = records.tables
+  const read = [stock.get({ id: 1 })!, ...stock]
+  await records.transact(() => stock.update({ id: 1 }, { count: 6 }))
+  assert.deepEqual([read, read.map(Object.isFrozen)], [Array(2).fill({ id: 1, count: 5 }), [true, true]])
 })

@@ -78,7 +78,7 @@ for (const shardCount of [1, 3]) {
   })
 }
 
-test('a count starts again if its revision is discarded, and ends even if that always happens', async (t) => {
+test('a count starts again if its revision is discarded, and fails if that always happens', async (t) => {
   const { db, stores } = await start(t, 1)
   const ranks = await fill(db)
   let discardsLeft = 1
@@ -87,7 +87,7 @@ test('a count starts again if its revision is discarded, and ends even if that a
   })
   assert.equal(await ranks.index('byRank').count(), recordCount)
   discardsLeft = Infinity
-  assert.equal(await ranks.index('byRank').count(), recordCount)
+  await assert.rejects(ranks.index('byRank').count(), { code: 'engine.compacted' })
 })
 
 test('the later pages of a count leave out what has expired since its revision', async (t) => {

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { realClock } from '@orbitkv/runtime'
 import { asDatabase, open, utf8 } from 'orbitkv'
-import { type ClientDatabase, connect } from 'orbitkv/client'
+import { type Client, connect } from 'orbitkv/client'
 import { temporaryFolder } from '../support/files.ts'
 import { eventually } from '../support/wait.ts'
 
@@ -17,7 +17,7 @@ const definitionOf = (...names: string[]) => ({
 
 async function start(t: TestContext) {
   const owner = await open(temporaryFolder(t).path, { share: true, durability: 'none', reserveBytes: 0 })
-  const clients: ClientDatabase[] = []
+  const clients: Client[] = []
   t.after(() => Promise.all(clients.map((client) => client.close())).then(() => owner.close()))
   async function clientWith(...indexes: string[]) {
     const client = asDatabase(await connect(owner.path))

@@ -5,6 +5,7 @@
 
 import { Random } from '@orbitkv/base'
 import type * as orbitkv from 'orbitkv'
+import { deleteRecord } from 'orbitkv/client'
 
 interface User {
   readonly email: string
@@ -58,7 +59,7 @@ export async function runOverlapping(
       () => users.put(key, user, { ifAbsent: true }).then(done),
       () => users.delete(key),
       () => users.merge(key, (old) => ({ ...user, visits: (old?.visits ?? 0) + 1 })),
-      () => users.merge(key, (old) => (old?.visits === number ? undefined : { ...user, ...old, city: user.city })),
+      () => users.merge(key, (old) => (old?.visits === number ? deleteRecord : { ...user, ...old, city: user.city })),
       () => users.batch().put(key, user).delete(other).commit().then(done),
       () => counts.increment(key, step as number),
       () => counts.increment(key),

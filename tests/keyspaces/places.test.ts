@@ -5,7 +5,7 @@ import { describe, type TestContext, test } from 'node:test'
 import { seedsFor } from '@orbitkv/base'
 import { collect, openShards, serve } from '@orbitkv/http/suite'
 import { realClock } from '@orbitkv/runtime'
-import { asDatabase, type Codec, type Database, jsonOf, open, u64, utf8 } from 'orbitkv'
+import { asDatabase, type Codec, type Database, float64, jsonOf, open, u64, u64Big, utf8 } from 'orbitkv'
 import { connect } from 'orbitkv/client'
 import { temporaryFolder } from '../support/files.ts'
 import { eventually } from '../support/wait.ts'
@@ -13,9 +13,6 @@ import { Program } from './programs.ts'
 
 type Start = (embedded?: { readonly readOnly: boolean }) => Promise<Database>
 
-const warnings: string[] = []
-process.removeAllListeners('warning').on('warning', ({ message }) => warnings.push(message))
-const warned = (text: string): Promise<string> => eventually(() => warnings.find((one) => one.includes(text)))
 const quick = { durability: 'none', reserveBytes: 0 } as const
 
 const served =
@@ -40,26 +37,7 @@ const places: Record<string, (t: TestContext) => Promise<Start>> = {
 
 const texts = { key: utf8, value: utf8 }
 const by = (value: string): string => value
-
-test('connect and the raw reads warn of unknown options, and of no others', async (t) => {
-  const store = await open(temporaryFolder(t).path, { ...quick, share: true })
-  t.after(() => store.close())
-  const client = await connect(store.path, { timeoutMs: 5 } as object)
-  await client.transact((tx) => tx.get('a'), { ack: 'one' })
-  await client.keyspace('names', texts).merge('a', () => '1', { ack: 'one' })
-  await client.has('a', { consistent: true } as object)
-  await client.close()
-  store.get('a', { revision: 1 } as object)
-  await warned('revision')
-  assert.deepEqual(
-    warnings.map((text) => text.split(';')[0]),
-    [
-      'connect ignores the option "timeoutMs"',
-      'get ignores the option "consistent"',
-      'get ignores the option "revision"',
-    ],
-  )
-})
+const changed = { code: 'store.index_changed' }
 
 for (const [place, prepare] of Object.entries(places)) {
   /** `restart` ends the program, and starts its next version on the same data. */
@@ -78,13 +56,11 @@ for (const [place, prepare] of Object.entries(places)) {
 
   describe(place, () => {
     for (const seed of seedsFor('typed layer', { kept: [], fresh: 1 })) {
-      check(`a program gets the results of a Map, without a warning, seed ${seed}`, async (db, restart) => {
-        const before = warnings.length
+      check(`a program gets the results of a Map, seed ${seed}`, async (db, restart) => {
         const program = new Program(seed, realClock)
         await program.fill(db)
         await program.run(db, 40)
         await program.run(await restart(), 40)
-        assert.deepEqual(warnings.slice(before), [])
       })
     }
 
@@ -137,17 +113,17 @@ for (const [place, prepare] of Object.entries(places)) {
     check('clear refuses a range whose only bound is undefined', async (db) => {
       const names = db.keyspace('names', texts)
       await names.put('a', '1')
-      await assert.rejects(names.clear({ prefix: undefined } as object), { code: 'store.bad_range' })
-      assert.equal(await names.clear({ gte: undefined, lt: 'b' } as object), 1)
+      await assert.rejects(names.clear({ prefix: undefined } as object), { code: 'store.undefined_option' })
+      assert.equal(await names.clear({ lt: 'b' }), 1)
     })
 
     check('clear, count and page do not take a list, a date or a promise for the whole range', async (db) => {
       const names = db.keyspace('names', { ...texts, indexes: { all: { by } } })
       await names.put('a', '1')
       for (const given of [[], new Set(['b']), new Date(0), Promise.resolve({ prefix: 'b' })] as object[]) {
-        await assert.rejects(names.clear(given), { code: 'store.bad_range' })
-        await assert.rejects(names.page(given), { code: 'store.bad_range' })
-        await assert.rejects(names.index('all').count(given), { code: 'store.bad_range' })
+        await assert.rejects(names.clear(given), { code: 'store.bad_argument' })
+        await assert.rejects(names.page(given), { code: 'store.bad_argument' })
+        await assert.rejects(names.index('all').count(given), { code: 'store.bad_argument' })
       }
       assert.equal(await names.clear(Object.create(null)), 1)
     })
@@ -217,7 +193,7 @@ for (const [place, prepare] of Object.entries(places)) {
       assert.equal(taken, '1625341')
     })
 
-    check('a range warns if it meets a record again because it moved, and not for its other entries', async (db) => {
+    check('a range meets a record once at each of its entries, although a write moves it', async (db) => {
       const indexes = { due: { by: (day: number) => day }, both: { by: () => ['a', 'b'], multiEntry: true } }
       const loans = db.keyspace(place, { key: u64, value: u64, indexes })
       const batch = loans.batch()
@@ -228,14 +204,11 @@ for (const [place, prepare] of Object.entries(places)) {
         for await (const { key } of range) if (key === 0 && visits++ === 0) await loans.put(key, day)
         return visits
       }
-      const before = warnings.length
       const snapshot = await db.snapshot()
       assert.equal(await visitsOf(loans.at(snapshot).index('due').rangeAsync(), 7), 1)
       snapshot.close()
       assert.equal(await visitsOf(loans.index('both').rangeAsync(), 0), 2)
-      assert.deepEqual(warnings.slice(before), [])
-      assert.equal(await visitsOf(loans.index('due').rangeAsync(), 7), 2)
-      await warned(`due of ${place} met a record again`)
+      assert.equal(await visitsOf(loans.index('due').rangeAsync(), 7), 1)
     })
 
     check('an index range in a transaction sees the writes that its loop makes, and each record once', async (db) => {
@@ -263,7 +236,8 @@ for (const [place, prepare] of Object.entries(places)) {
       for (const name of ['', 'ad', 'ada', 'ad😀', 'ae']) await names.put(`k${name}`, name)
       assert.equal(await names.index('all').count({ prefix: 'ad' }), 1)
       assert.equal(await names.index('all').count({ gte: 'ad', lt: 'ad\u{10ffff}' }), 3)
-      assert.equal(await names.index('all').count({ lt: 'ad' }), 1)
+      assert.equal(await names.index('all').count({ lt: 'ad' }), 0)
+      assert.equal(await names.index('all').count({ gte: null, lt: 'ad' }), 1)
       await assert.rejects(names.put('other', ''), { code: 'store.not_unique' })
     })
 
@@ -275,37 +249,32 @@ for (const [place, prepare] of Object.entries(places)) {
         (await restart())
           .keyspace(place, { ...texts, indexes: { all: { by: (text) => text.toLowerCase(), version } } })
           .index('all')
-      await (await indexOf(1)).ready()
-      assert.match(await warned(`all of ${place} was built with another function`), /version: 2/)
+      await assert.rejects((await indexOf(1)).ready(), { ...changed, message: /version: 2/ })
       const rebuilt = await indexOf(2)
       await rebuilt.ready()
       assert.equal((await rebuilt.get('upper'))?.key, 'z')
     })
 
-    check(
-      'count agrees with its range, or warns, after a function has begun to leave records out',
-      async (db, restart) => {
-        const hidden = new Set<string>()
-        const by = (text: string) => (hidden.has(text) ? undefined : text)
-        const indexOf = (db: Database, name: string, narrow: typeof by) =>
-          db.keyspace(place, { ...texts, indexes: { edited: { by }, called: { by }, [name]: { by: narrow } } })
-        const batch = indexOf(db, 'edited', by).batch()
-        for (let key = 100; key < 150; key++) batch.put(`${key}`, `${key}`)
-        await batch.commit()
-        await indexOf(db, 'edited', by).index('edited').ready()
-        await indexOf(db, 'edited', by).index('called').ready()
+    check('ready fails after a function has begun to leave records out', async (db, restart) => {
+      const hidden = new Set<string>()
+      const by = (text: string) => (hidden.has(text) ? undefined : text)
+      const indexOf = (db: Database, name: string, narrow: typeof by) =>
+        db.keyspace(place, { ...texts, indexes: { edited: { by }, called: { by }, [name]: { by: narrow } } })
+      const batch = indexOf(db, 'edited', by).batch()
+      for (let key = 100; key < 150; key++) batch.put(`${key}`, `${key}`)
+      await batch.commit()
+      await indexOf(db, 'edited', by).index('edited').ready()
+      await indexOf(db, 'edited', by).index('called').ready()
 
-        const next = await restart()
-        hidden.add('101')
-        // The sample of an unchanged source text would not reach this record.
-        const names = indexOf(next, 'edited', (text) => (text === '149' ? undefined : text))
-        assert.equal(await names.index('edited').count(), 49)
-        await names.index('edited').ready()
-        assert.equal(await names.index('edited').count(), 49)
-        await names.index('called').ready()
-        for (const name of ['edited', 'called']) await warned(`${name} of ${place} was built with another function`)
-      },
-    )
+      const next = await restart()
+      hidden.add('101')
+      // The sample of an unchanged source text would not reach this record.
+      const names = indexOf(next, 'edited', (text) => (text === '149' ? undefined : text))
+      for (const name of ['edited', 'called'] as const) {
+        await assert.rejects(names.index(name).ready(), changed)
+        await assert.rejects(async () => names.index(name).count(), changed)
+      }
+    })
 
     check('a loop in a transaction meets a record once, although it moves the record back', async (db) => {
       const cards = db.keyspace('cards', {
@@ -328,31 +297,62 @@ for (const [place, prepare] of Object.entries(places)) {
     check('a changed function is noticed if it fails on the stored records', async (db, restart) => {
       await db.keyspace(place, { ...texts, indexes: { domain: { by } } }).put('a', 'ada')
       const indexes = { domain: { by: (text: string) => text.split('@')[1].toLowerCase() } }
-      await (await restart())
-        .keyspace(place, { ...texts, indexes })
-        .index('domain')
-        .ready()
-      await realClock.turn()
-      assert.ok(warnings.some((one) => one.includes(`domain of ${place} was built with another function`)))
+      const names = (await restart()).keyspace(place, { ...texts, indexes })
+      await assert.rejects(names.index('domain').ready(), changed)
     })
 
-    check('a changed value codec, a lost type and an unknown option each warn', async (db, restart) => {
-      await db.keyspace(place, { key: utf8, value: jsonOf<unknown>() }).put('a', { deep: [new Set()] })
-      await warned('json does not keep a Set')
-      const names = (await restart()).keyspace(place, texts)
-      await names.get('a')
-      await warned(`${place} has the value codec json, not utf8`)
-      const unknown: object = { [place]: 1 }
-      await collect(names.rangeAsync(unknown))
-      await names.put('a', '1', unknown)
-      names.batch().put('a', '1', { [`${place} batch`]: 1 })
-      await Reflect.apply(names.get, names, ['a', unknown])
-      for (const call of ['range', 'put', 'get']) await warned(`${call} ignores the option "${place}"`)
-      await warned(`ignores the option "${place} batch"`)
-      const batch = names.batch()
-      Reflect.apply(batch.delete, batch, ['a', { [`${place} delete`]: 1 }])
-      await warned(`ignores the option "${place} delete"; it takes none`)
-      await assert.rejects(names.clear(unknown), { code: 'store.bad_range' })
+    check('a changed function admits no unique value until its version rises', async (db, restart) => {
+      await db.keyspace(place, { ...texts, indexes: { all: { by, unique: true } } }).put('a', 'Ada')
+      const namesOf = async (version: number) =>
+        (await restart()).keyspace(place, {
+          ...texts,
+          indexes: { all: { by: (text) => text.toLowerCase(), unique: true, version } },
+        })
+      const names = await namesOf(1)
+      await assert.rejects(names.index('all').ready(), changed)
+      await assert.rejects(names.index('all').getAsync('ada'), changed)
+      await assert.rejects(names.put('b', 'ada'), changed)
+      assert.equal(await names.get('a'), 'Ada')
+      const rebuilt = await namesOf(2)
+      await rebuilt.index('all').ready()
+      await assert.rejects(rebuilt.put('b', 'ada'), { code: 'store.not_unique' })
+    })
+
+    check('the first call with another value codec is refused, and writes nothing', async (db, restart) => {
+      const indexes = { all: { by: () => 1 } }
+      await db.keyspace(place, { key: utf8, value: u64, indexes }).put('a', 5)
+      await db.keyspace('plain', { key: utf8, value: u64 }).put('a', 5)
+      const calls: ((db: Database) => Promise<unknown>)[] = [
+        async (db) => db.keyspace('plain').get('a'),
+        async (db) => db.keyspace('plain').getEntry('a'),
+        async (db) => db.keyspace('plain').page(),
+        async (db) => collect(db.keyspace('plain').rangeAsync()),
+        async (db) => db.keyspace(place, { indexes }).index('all').get(1),
+        async (db) => db.keyspace('plain').put('a', 1),
+        async (db) => db.keyspace('plain').batch().put('a', 1).commit(),
+        async (db) => db.keyspace('plain').merge('b', () => 1),
+        async (db) => db.keyspace('plain', { value: float64 }).increment('a'),
+        async (db) => db.transact((tx) => db.keyspace('plain').in(tx).put('a', 1)),
+      ]
+      for (const call of calls) await assert.rejects(call(await restart()), { code: 'store.value_codec' }, String(call))
+      const { entries } = await (await restart()).keyspace('plain', { value: u64Big }).page()
+      assert.partialDeepStrictEqual([entries, entries.length], [[{ key: 'a', value: 5n }], 1])
+    })
+
+    check('a loop in a transaction meets a record that it has moved within the range', async (db) => {
+      const loans = db.keyspace<number>('loans', { indexes: { due: { by: (day) => day } } })
+      await loans.batch().put('a', 1).put('b', 2).put('c', 3).put('d', 4).commit()
+      const met = await db.transact(async (tx) => {
+        const found: string[] = []
+        loans.in(tx).put('d', 5)
+        for await (const { key, value } of loans.in(tx).index('due').range({ lt: 30 })) {
+          found.push(key + value)
+          if (key === 'a')
+            for (const [other, day] of Object.entries({ b: 40, c: 9, d: 4 })) loans.in(tx).put(other, day)
+        }
+        return found
+      })
+      assert.deepEqual(met, ['a1', 'c9', 'd4'])
     })
 
     check('a codec that returns views cannot change what is stored', async (db) => {

@@ -356,15 +356,13 @@ test('close waits for the writes that wait for their turn', async (t) => {
 })
 
 test('close lets a range that has begun read its first page', async (t) => {
-  for (const strict of [false, true]) {
-    const { db } = await start(t, { strict })
-    const texts = db.keyspace('texts', { key: utf8, value: utf8 })
-    await Promise.all([db.put('a', '1'), texts.put('a', '1')])
-    const firsts = [db.range(), texts.range()].map((range) => range[Symbol.asyncIterator]().next())
-    const [, ...found] = await Promise.all([db.close(), ...firsts])
-    assert.deepEqual(
-      found.map(({ done }) => done),
-      [false, false],
-    )
-  }
+  const { db } = await start(t)
+  const texts = db.keyspace('texts', { key: utf8, value: utf8 })
+  await Promise.all([db.put('a', '1'), texts.put('a', '1')])
+  const firsts = [db.range(), texts.range()].map((range) => range[Symbol.asyncIterator]().next())
+  const [, ...found] = await Promise.all([db.close(), ...firsts])
+  assert.deepEqual(
+    found.map(({ done }) => done),
+    [false, false],
+  )
 })

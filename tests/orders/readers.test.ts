@@ -122,69 +122,80 @@ test('orders on a read-only store follow the writer', async (t) => {
   assert.deepEqual([errors, await warnings()], [[], []])
 })
 
-test('record tables on a read-only store warn once they are behind', async (t) => {
+test('record tables on a read-only store follow the writer', async (t) => {
   const keep = closeAtEnd(t)
-  const warnings = watchWarnings(t, 'ORBIT_RECORDS_BEHIND')
-  const [items, others] = ['items', 'others'].map((name) => defineTable(name, { fields: { id: u32() }, key: ['id'] }))
+  const [items, others] = ['items', 'others'].map((name) =>
+    defineTable(name, {
+      fields: { id: u32(), rank: u32() },
+      key: ['id'],
+      indexes: { r: { on: ['rank'], unique: true } },
+    }),
+  )
   const { path } = temporaryFolder(t)
-  const store = keep(await open(path))
-  const written = keep(await openRecords(store, { items, others }))
+  const written = keep(await openRecords(keep(await open(path)), { items, others }))
   const readOnly = keep(await open(path, { readOnly: true }))
-  const read = await openRecords(readOnly, { items })
-  await store.put('key', 'value')
-  await written.transact((tables) => tables.others.insert({ id: 1 }))
-  assert.deepEqual([read.tables.items.get({ id: 1 }), await warnings()], [undefined, []])
+  const read = keep(await openRecords(readOnly, { items }))
+  const ranksOf = ({ tables }: typeof read, at?: ReturnType<typeof read.snapshot>) =>
+    [1, 2, 3].map((rank) => tables.items.prepare('r').first({ rank }, { at })?.id)
+  await written.transact((tables) => [1, 2].map((id) => tables.items.insert({ id, rank: id })))
+  await written.transact((tables) => tables.others.insert({ id: 3, rank: 3 }))
+  assert.deepEqual(ranksOf(read), [1, 2, undefined])
 
-  await written.transact((tables) => tables.items.insert({ id: 1 }))
-  read.tables.items.get({ id: 1 })
-  assert.match((await warnings()).join(), /are behind/)
-  read.close()
-  const again = keep(await openRecords(readOnly, { items }))
+  const before = read.snapshot()
+  await written.transact((tables) => {
+    for (const [id, rank] of [
+      [1, 9],
+      [2, 1],
+      [1, 2],
+    ])
+      tables.items.update({ id }, { rank })
+  })
+  assert.deepEqual(ranksOf(read), [2, 1, undefined])
+
+  // A reader that lacks some of the writer's changes loads its tables again.
+  t.mock.method((readOnly as unknown as Store).owner, 'changes').mock.mockImplementationOnce(() => {
+    throw engineErrors.compacted({ what: 'revision', asked: 1, oldest: 2 })
+  })
+  await written.transact((tables) => tables.items.delete({ id: 2 }) && tables.items.insert({ id: 7, rank: 3 }))
+  assert.deepEqual(
+    [ranksOf(read), ranksOf(read, before)],
+    [
+      [undefined, 1, 7],
+      [1, 2, undefined],
+    ],
+  )
   await readOnly.close()
-  assert.equal(again.tables.items.get({ id: 1 })?.id, 1)
+  assert.throws(() => read.tables.items.get({ id: 1 }), { code: /\.closed$/ })
 })
 
-test('a misspelt option gets a warning, and a strict store refuses it', async (t) => {
+test('a misspelt option is refused', async (t) => {
   const keep = closeAtEnd(t)
-  const warnings = watchWarnings(t, 'ORBIT_UNKNOWN_OPTION')
   const wrong = (name: string) => ({ [name]: true }) as object
-  const { orders } = await Embedded.open(t, wrong('setle'))
-  await orders.execute([placement('a')], wrong('together'))
-  await orders.depth('BTC', 1, wrong('eventual'))
-  await orders.pages({ instrument: 'BTC' }, wrong('abort')).next()
-  await orders.fill({ ...first, quantity: '1', ...wrong('reportID') })
-  await (await parquetArchive(temporaryFolder(t).path, wrong('buckit'))).close()
-  await assert.rejects(connectOrders(`http://127.0.0.1:${await freePort()}`, wrong('retries')), {
-    code: 'orders.unreachable',
-  })
-  assert.deepEqual(
-    (await warnings()).map((message) => /"(\w+)"/.exec(message)![1]),
-    ['setle', 'together', 'eventual', 'abort', 'reportID', 'buckit', 'retries'],
-  )
-
-  const store = keep(await open(temporaryFolder(t).path, { strict: true }))
   const refusal = { code: 'store.unknown_option' }
+  await assert.rejects(async () => parquetArchive(temporaryFolder(t).path, wrong('buckit')), refusal)
+  await assert.rejects(connectOrders(`http://127.0.0.1:${await freePort()}`, wrong('retries')), refusal)
+  const store = keep(await open(temporaryFolder(t).path))
   await assert.rejects(openOrders(store, { instruments, ...wrong('setle') }), refusal)
-  const strict = keep(await openOrders(store, { instruments, settle: undefined }))
-  await assert.rejects(strict.execute([placement('a')], wrong('together')), refusal)
-  await assert.rejects(strict.depth('BTC', 1, wrong('eventual')), refusal)
-  await assert.rejects(strict.listOpen({ user: 'ann' }, wrong('eventual')), refusal)
-  await strict.place({ ...placement('a'), ...wrong('reportID') })
+  const orders = keep(await openOrders(store, { instruments, settle: undefined }))
+  await assert.rejects(orders.execute([placement('a')], wrong('together')), refusal)
+  await assert.rejects(orders.depth('BTC', 1, wrong('eventual')), refusal)
+  await assert.rejects(orders.listOpen({ user: 'ann' }, wrong('eventual')), refusal)
+  await orders.place({ ...placement('a'), ...wrong('reportID') })
   const fill = { type: 'fill', ...first, quantity: '0.5' } as const
   for (const name of ['reportID', 'report_id', 'alowLate']) {
     const misspelt = { ...fill, ...wrong(name) }
-    await assert.rejects(strict.fill(misspelt), refusal)
-    await assert.rejects(strict.execute([fill, misspelt], { atomic: true }), refusal)
+    await assert.rejects(orders.fill(misspelt), refusal)
+    await assert.rejects(orders.execute([fill, misspelt], { atomic: true }), refusal)
   }
   for (const bad of [{ reportId: '' }, { reportId: 'x'.repeat(65) }, { reportId: 7 }, { allowLate: 'yes' }])
-    await assert.rejects(strict.fill({ ...fill, ...(bad as object) }), { code: 'orders.bad_request' })
-  await assert.rejects(strict.reduce({ ...fill, ...wrong('reportid') }), refusal)
-  const results = await strict.execute([
+    await assert.rejects(orders.fill({ ...fill, ...(bad as object) }), { code: 'orders.bad_request' })
+  await assert.rejects(orders.reduce({ ...fill, ...wrong('reportid') }), refusal)
+  const results = await orders.execute([
     { ...fill, ...wrong('reprotId') },
     { ...fill, ...wrong('strategy') },
   ])
   assert.partialDeepStrictEqual(results, [{ error: refusal }, { version: 2 }])
-  await strict.cancel(first)
-  await strict.pages({ instrument: 'BTC' }, new AbortController()).next()
-  assert.equal((await strict.top('BTC', { consistency: 'eventual' })).bid, undefined)
+  await orders.cancel(first)
+  await orders.pages({ instrument: 'BTC' }, new AbortController()).next()
+  assert.equal((await orders.top('BTC', { consistency: 'eventual' })).bid, undefined)
 })

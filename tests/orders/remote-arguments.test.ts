@@ -160,17 +160,16 @@ test('every call has the same outcome embedded and remote', async (t) => {
     }
   }
   assert.ok(differences.length === 0, differences.join('\n'))
-  await t.test('a strict client refuses what a strict store refuses, and any other client accepts it', async (t) => {
+  await t.test('a client refuses the options and report fields that a store refuses', async (t) => {
     const url = `http://127.0.0.1:${port}`
-    await assert.rejects(connectOrders(url, Object({ strict: true, retries: 1 })), { code: 'store.unknown_option' })
-    const strict = (await connectOrders(url, { strict: true })) as ConnectedOrders
-    const store = await open(join(folder, 'strict'), { strict: true })
+    await assert.rejects(connectOrders(url, Object({ retries: 1 })), { code: 'store.unknown_option' })
+    const store = await open(join(folder, 'strict'))
     const oracle = await openOrders(store, { instruments: { '*': rules } })
-    t.after(() => Promise.all([strict.close(), oracle.close().then(() => store.close())]))
+    t.after(() => oracle.close().then(() => store.close()))
     const order = { instrument: 'STRICT', id: 1 }
     const fill = { type: 'fill', ...order, quantity: '1' }
     const unknown = { colour: 'red' }
-    for (const orders of [oracle, strict]) await orders.place(placement('a', { instrument: 'STRICT', quantity: '99' }))
+    for (const orders of [oracle, remote]) await orders.place(placement('a', { instrument: 'STRICT', quantity: '99' }))
     const trials: [Call, ...unknown[]][] = [
       ['fill', { ...fill, reportId: 90412 }],
       ['fill', { ...fill, allowLate: 'yes' }],
@@ -187,8 +186,7 @@ test('every call has the same outcome embedded and remote', async (t) => {
     for (const [call, ...args] of trials) {
       const expected = await outcomeOf(oracle, call, args)
       assert.match(String(expected), /bad_request|unknown_option/)
-      assert.equal(await outcomeOf(strict, call, args), expected, call)
-      assert.doesNotMatch(String(await outcomeOf(remote, call, args)), /bad_request|unknown_option/)
+      assert.equal(await outcomeOf(remote, call, args), expected, call)
     }
   })
 })

@@ -24,7 +24,7 @@ import { actorsOf, connect, connectDatabase, createClient } from 'orbitkv/client
 import { defineTable, openRecords, u32 } from 'orbitkv/records'
 import { root, temporaryFolder } from '../support/files.ts'
 import { declarationsOf, lineOf } from '../upgrade/declarations.ts'
-import { entriesOf, quick, warningsOf } from './places.ts'
+import { entriesOf, quick } from './places.ts'
 
 /** Any member of such a value can be called, as in a JavaScript program. */
 type Loose = { readonly [name: string]: Loose } & ((...args: unknown[]) => Loose)
@@ -109,8 +109,8 @@ async function callsOfHandle(db: Loose, isClient: boolean): Promise<Calls> {
   }
 }
 
-async function embeddedCalls(t: TestContext, strict: boolean): Promise<[Loose, Calls]> {
-  const store = await open(temporaryFolder(t).path, { ...quick, strict })
+async function embeddedCalls(t: TestContext): Promise<[Loose, Calls]> {
+  const store = await open(temporaryFolder(t).path, quick)
   t.after(() => store.close())
   const db = store as unknown as Loose
   const withTable = async (use: (table: Loose) => unknown, given: object = table): Promise<void> => {
@@ -136,9 +136,9 @@ async function embeddedCalls(t: TestContext, strict: boolean): Promise<[Loose, C
   return [db, calls]
 }
 
-async function clientCalls(t: TestContext, strict: boolean): Promise<[Loose, Calls]> {
+async function clientCalls(t: TestContext): Promise<[Loose, Calls]> {
   const { url } = await serve(t, await openShards(t, 2), { access: { password: 'secret' } })
-  const settings = { strict, password: 'secret' }
+  const settings = { password: 'secret' }
   const client = await connect(url, settings)
   t.after(() => client.close())
   const db = client as unknown as Loose
@@ -154,9 +154,6 @@ async function clientCalls(t: TestContext, strict: boolean): Promise<[Loose, Cal
   return [db, calls]
 }
 
-let misspeltCount = 0
-/** A warning is given only once, so each call gets a name of its own. */
-const misspelt = (): string => `misspelt${++misspeltCount}`
 const codeOf = async (call: () => unknown): Promise<unknown> => {
   try {
     await call()
@@ -171,19 +168,19 @@ for (const [kind, prepare] of [
   ['a store', embeddedCalls],
   ['a client', clientCalls],
 ] as const) {
-  test(`with strict, every call of ${kind} refuses a misspelt option, and writes nothing`, async (t) => {
-    const [db, calls] = await prepare(t, true)
+  test(`every call of ${kind} refuses a misspelt option, and writes nothing`, async (t) => {
+    const [db, calls] = await prepare(t)
     for (const [name, call] of Object.entries(calls)) {
-      assert.equal(await codeOf(() => call({ [misspelt()]: 1 })), 'store.unknown_option', name)
-      assert.equal(await codeOf(() => call({ [misspelt()]: undefined })), 'store.unknown_option', name)
+      assert.equal(await codeOf(() => call({ misspelt: 1 })), 'store.unknown_option', name)
+      assert.equal(await codeOf(() => call({ misspelt: undefined })), 'store.unknown_option', name)
     }
     assert.equal(Buffer.from((await db.get('a')) as never).toString(), 'first')
     for (const name of ['names', 'plain'])
       assert.equal(await db.keyspace(name, { key: utf8, value: utf8 }).get('a'), 'first')
   })
 
-  test(`with strict, ${kind} refuses undefined as a prefix, a bound or a condition, but not as a limit`, async (t) => {
-    const [, calls] = await prepare(t, true)
+  test(`${kind} refuses undefined as a prefix, a bound or a condition, but not as a limit`, async (t) => {
+    const [, calls] = await prepare(t)
     const bounds = ['gt', 'gte', 'lt', 'lte']
     const refusedBy = (name: string): string[] => {
       if (/\.(range|rangeAsync|count|page|clear)$/.test(name)) return [...bounds, 'prefix']
@@ -204,20 +201,6 @@ for (const [kind, prepare] of [
       if (name.endsWith('.page')) await call({ limit: undefined, cursor: undefined })
     }
   })
-
-  test(`without strict, every call of ${kind} warns of a misspelt option, unless it has always refused one`, async (t) => {
-    const warnings = warningsOf(t)
-    const [, calls] = await prepare(t, false)
-    for (const [name, call] of Object.entries(calls)) {
-      const option = misspelt()
-      const hasRefused = /^(keyspace|index)\.(count|page|clear)$/.test(name)
-      assert.equal(await codeOf(() => call({ [option]: 1 })), hasRefused ? 'store.bad_range' : 'accepted', name)
-      const others = warnings.filter(
-        (text) => !text.startsWith('ORBIT_UNKNOWN_OPTION') || !text.includes(`"${option}"`),
-      )
-      assert.deepEqual([warnings.splice(0).length > 0, others], [!hasRefused, []], name)
-    }
-  })
 }
 
 function actorCalls(client: Awaited<ReturnType<typeof connect>>): Calls {
@@ -236,21 +219,14 @@ function callsOfActors(actors: Loose): Calls {
 }
 
 test("a client's calls of actors check their options before they send anything", async (t) => {
-  const warnings = warningsOf(t)
   const { url } = await serve(t, await openShards(t, 1))
-  for (const strict of [true, false]) {
-    const client = await connect(url, { strict })
-    t.after(() => client.close())
-    for (const [name, call] of Object.entries(actorCalls(client))) {
-      const option = misspelt()
-      const isRefused = (await codeOf(() => call({ [option]: 1 }))) === 'store.unknown_option'
-      assert.deepEqual([isRefused, warnings.some((text) => text.includes(`"${option}"`))], [strict, !strict], name)
-    }
-  }
+  const client = await connect(url)
+  t.after(() => client.close())
+  for (const [name, call] of Object.entries(actorCalls(client)))
+    assert.equal(await codeOf(() => call({ misspelt: 1 })), 'store.unknown_option', name)
 })
 
-test("embedded actors warn of a misspelt option, and not of those that a client's calls bring", async (t) => {
-  const warnings = warningsOf(t)
+test("embedded actors refuse a misspelt option, and not those that a client's calls bring", async (t) => {
   const Counter = defineActor({
     name: 'counter',
     state: () => ({ count: 0 }),
@@ -263,12 +239,8 @@ test("embedded actors warn of a misspelt option, and not of those that a client'
   assert.equal(await actorsOf(client).get(Counter, 'a').add(), 1)
   await actorsOf(client).query('counter', { ids: ['a'], args: [new Uint8Array(1)] })
   await client.close()
-  assert.equal(warnings.join(), '')
-  for (const [name, call] of Object.entries(callsOfActors(actors as unknown as Loose))) {
-    const option = misspelt()
-    assert.equal(await codeOf(() => call({ [option]: 1 })), 'accepted', name)
-    assert.match(warnings.join(), new RegExp(`"${option}"`), name)
-  }
+  for (const [name, call] of Object.entries(callsOfActors(actors as unknown as Loose)))
+    assert.equal(await codeOf(() => call({ misspelt: 1 })), 'store.unknown_option', name)
 })
 
 const withoutHandle: Record<string, (path: string, options: object) => unknown> = {
@@ -283,25 +255,18 @@ const withoutHandle: Record<string, (path: string, options: object) => unknown> 
   exportStore: (path, options) => finish(exportStore(path, { disk: realDisk(), ...options })),
 }
 
-test('the functions on directories refuse a misspelt option, or warn of it', async (t) => {
-  const warnings = warningsOf(t)
+test('the functions on directories refuse a misspelt option', async (t) => {
   const path = `${temporaryFolder(t).path}/data`
   const store = await open(path, quick)
   await store.backup(`${path}-backups`)
   await store.close()
   for (const [name, call] of Object.entries(withoutHandle)) {
-    const option = misspelt()
-    const code = await codeOf(() => call(path, { [option]: 1 }))
-    assert.ok(
-      code === 'config.invalid' ||
-        code === 'store.unknown_option' ||
-        (code === 'accepted' && warnings.at(-1)?.includes(option)),
-      `${name}: ${code}`,
-    )
+    const code = await codeOf(() => call(path, { misspelt: 1 }))
+    assert.ok(code === 'config.invalid' || code === 'store.unknown_option', `${name}: ${code}`)
   }
   assert.deepEqual((await verifyStore(path, { strict: true })).faults, [])
-  assert.equal(await codeOf(() => open(path, { strict: 'yes' as never })), 'store.bad_argument')
-  assert.equal(await codeOf(() => connect(path, { strict: 'yes' as never })), 'client.bad_argument')
+  assert.equal(await codeOf(() => open(path, { strict: false as never })), 'store.bad_argument')
+  assert.equal(await codeOf(() => connect(path, { strict: false as never })), 'client.bad_argument')
 })
 
 const exempt = [
@@ -312,7 +277,7 @@ const exempt = [
 ]
 
 test('these tests have every declared call that takes options', async (t) => {
-  const handles = await Promise.all([embeddedCalls(t, true), clientCalls(t, true)])
+  const handles = await Promise.all([embeddedCalls(t), clientCalls(t)])
   const tested = new Set(
     [
       ...handles.flatMap(([, calls]) => Object.keys(calls)),

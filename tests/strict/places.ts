@@ -1,4 +1,4 @@
-/** The places in which a program can keep its data, for the tests of `strict`. */
+/** The places in which a program can keep its data. */
 
 import type { TestContext } from 'node:test'
 import { openShards, serve } from '@orbitkv/http/suite'
@@ -10,24 +10,19 @@ export const placeNames = ['embedded', 'shared', 'served on three shards'] as co
 export const quick = { durability: 'none', reserveBytes: 0 } as const
 
 /** By default the stores keep no history, so a range cannot rely on it. */
-export async function openPlace(
-  t: TestContext,
-  place: (typeof placeNames)[number],
-  strict: boolean,
-  historyMs = 0,
-): Promise<Database> {
+export async function openPlace(t: TestContext, place: (typeof placeNames)[number], historyMs = 0): Promise<Database> {
   if (place === 'served on three shards') {
     const { url } = await serve(t, await openShards(t, 3, { historyMs }))
-    return connectTo(t, url, strict)
+    return connectTo(t, url)
   }
-  const store = await open(temporaryFolder(t).path, { ...quick, historyMs, strict, share: place === 'shared' })
-  const db = place === 'shared' ? await connectTo(t, store.path, strict) : asDatabase(store)
+  const store = await open(temporaryFolder(t).path, { ...quick, historyMs, share: place === 'shared' })
+  const db = place === 'shared' ? await connectTo(t, store.path) : asDatabase(store)
   t.after(() => store.close())
   return db
 }
 
-export async function connectTo(t: TestContext, url: string, strict: boolean): Promise<Database> {
-  const client = await connect(url, { strict, timeout: 60_000, attemptTimeout: 30_000 })
+export async function connectTo(t: TestContext, url: string): Promise<Database> {
+  const client = await connect(url, { timeout: 60_000, attemptTimeout: 30_000 })
   t.after(() => client.close())
   return asDatabase(client)
 }

@@ -1,4 +1,4 @@
-/** A generated program without slips or rival writers sees the same with and without `strict`, wherever its data is. */
+/** A generated program without slips or rival writers sees the same wherever its data is. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -29,11 +29,11 @@ async function observe(db: Database, name: string): Promise<unknown[][]> {
   return observed
 }
 
-for (const place of ['embedded', 'shared', 'served on three shards'] as const) {
+for (const place of ['shared', 'served on three shards'] as const) {
   test(place, async (t) => {
     // A client's snapshot holds nothing, so its reads need history.
-    const expected = await observe(await openPlace(t, place, false, hour), 'cards')
-    assert.deepEqual(await observe(await openPlace(t, place, true, hour), 'cards'), expected)
+    const expected = await observe(await openPlace(t, 'embedded', hour), 'cards')
+    assert.deepEqual(await observe(await openPlace(t, place, hour), 'cards'), expected)
   })
 }
 
@@ -41,8 +41,8 @@ test('on two workers', async (t) => {
   const server = await startServer(['--data', temporaryFolder(t).path, '--http-port', '0', '--workers', '2'])
   try {
     const { url } = server.listeners.http!
-    const expected = await observe(await connectTo(t, url, false), 'lenient')
-    assert.deepEqual(await observe(await connectTo(t, url, true), 'strict'), expected)
+    const expected = await observe(await openPlace(t, 'embedded', hour), 'cards')
+    assert.deepEqual(await observe(await connectTo(t, url), 'cards'), expected)
   } finally {
     await server.stop()
   }

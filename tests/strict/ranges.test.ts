@@ -1,4 +1,4 @@
-/** A strict range reads each shard at one revision, or fails. */
+/** A range reads each shard at one revision, or fails. */
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
@@ -34,7 +34,7 @@ async function around<Entry>(range: AwaitIterable<Entry>, write: () => Promise<u
 
 for (const place of placeNames) {
   test(`${place}: every kind of range ignores the writes that follow its first step`, async (t) => {
-    const db = await openPlace(t, place, true)
+    const db = await openPlace(t, place)
     const ranks = await fill(db)
     const last = recordCount - 1
     const setLast = (rank: number) =>
@@ -61,9 +61,7 @@ for (const place of placeNames) {
 
 async function openSimulated(t: TestContext, options: OpenOptions = {}) {
   const clock = new SimulatedClock()
-  const store = asDatabase(
-    await open('/data', { ...quick, strict: true, historyMs: 0, disk: new MemoryDisk(), clock, ...options }),
-  )
+  const store = asDatabase(await open('/data', { ...quick, historyMs: 0, disk: new MemoryDisk(), clock, ...options }))
   t.after(() => store.close())
   await store.batch().put('a', '1').put('b', '1').put('c', '1').commit()
   return { store, clock }
@@ -124,7 +122,7 @@ test('a range judges expiry by the time of its first step, so it does not miss a
 
 async function startServer(t: TestContext) {
   const shards = await openShards(t, 2)
-  const db = asDatabase(await connect((await serve(t, shards)).url, { strict: true }))
+  const db = asDatabase(await connect((await serve(t, shards)).url))
   t.after(() => db.close())
   return { ...shards, db, ranks: await fill(db) }
 }

@@ -1,4 +1,4 @@
-/** Merges, codecs, batches and kept expiries, with and without `strict`, in every place. It needs its own process. */
+/** Merges, codecs, batches and kept expiries in every place. It needs its own process. */
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
@@ -19,7 +19,7 @@ import {
 } from 'orbitkv'
 import { connect, deleteRecord as deleteRecordOfClient } from 'orbitkv/client'
 import { temporaryFolder } from '../support/files.ts'
-import { entriesOf, openPlace, placeNames, quick, warningsOf } from './places.ts'
+import { entriesOf, openPlace, placeNames, quick } from './places.ts'
 
 class Money {
   cents = 5
@@ -34,8 +34,8 @@ const ownJson: Codec<unknown> = {
 
 for (const place of placeNames) {
   describe(place, () => {
-    test('a strict merge deletes only with deleteRecord', async (t) => {
-      const users = (await openPlace(t, place, true)).keyspace('users', {
+    test('a merge deletes only with deleteRecord', async (t) => {
+      const users = (await openPlace(t, place)).keyspace('users', {
         key: utf8,
         value: structured<{ visits: number }>(),
       })
@@ -49,32 +49,8 @@ for (const place of placeNames) {
       assert.equal(await users.count(), 0)
     })
 
-    test('without strict, a merge that returns nothing deletes, and warns once if it has changed its argument', async (t) => {
-      const warnings = warningsOf(t)
-      const name = `users ${place}`
-      const users = (await openPlace(t, place, false)).keyspace(name, {
-        key: utf8,
-        value: structured<{ tags: Set<string> }>(),
-      })
-      await users.put('other', { tags: new Set(['other']) })
-      const warningCounts: number[] = []
-      for (const change of [
-        () => void users.get('other'),
-        (user?: { tags: Set<string> }) => user?.tags.add('new') && deleteRecord,
-        (user?: { tags: Set<string> }) => void user?.tags.add('new'),
-        (user?: { tags: Set<string> }) => void user?.tags.clear(),
-      ]) {
-        await users.put('ada', { tags: new Set(['old']) })
-        await users.merge('ada', change)
-        assert.equal(await users.has('ada'), false)
-        warningCounts.push(warnings.length)
-      }
-      assert.deepEqual(warningCounts, [0, 0, 1, 1])
-      assert.match(warnings[0], /^ORBIT_MERGE_DELETED/)
-    })
-
-    test('a strict write refuses a value that its codec would not restore', async (t) => {
-      const db = await openPlace(t, place, true)
+    test('a write refuses a value that its codec would not restore', async (t) => {
+      const db = await openPlace(t, place)
       const lost = [
         new Date(),
         new Map([[1, 2]]),
@@ -108,26 +84,26 @@ for (const place of placeNames) {
       }
     })
 
-    test('a strict write refuses a subclass of a built-in type, which any other stores as that type', async (t) => {
+    test('a write refuses a subclass of a built-in type', async (t) => {
       const lost = [new (class extends Array {})(), new (class extends Map {})(), new (class extends Date {})()]
       const built = structured<unknown>()
       const own: Codec<unknown> = {
         ...built,
         encode: (value) => built.encode(Object(value).map((part: unknown) => structuredClone(part))),
       }
-      const db = await openPlace(t, place, true)
+      const db = await openPlace(t, place)
       for (const [index, value] of [jsonOf<unknown>(), built, own].entries()) {
         const things = db.keyspace(`things ${index}`, { key: utf8, value })
         for (const part of lost) await assert.rejects(things.put('a', [part]), { code: 'store.invalid_value' })
       }
-      await db.keyspace('kept', { key: utf8, value: built }).put('a', [Buffer.of(1), new Map([[1, [new Date()]]])])
-      const lax = (await openPlace(t, place, false)).keyspace('things', { key: utf8, value: built })
-      await lax.put('a', lost.slice(0, 2))
-      assert.deepEqual(await lax.get('a'), [[], new Map()])
+      const kept = db.keyspace('kept', { key: utf8, value: built })
+      const value = [Buffer.of(1), Uint8Array.of(2), new Map([[1, [new Date()]]])]
+      await kept.put('a', value)
+      assert.deepEqual(await kept.get('a'), value)
     })
 
-    test('a strict batch copies its keys and values', async (t) => {
-      const db = await openPlace(t, place, true)
+    test('a batch copies its keys and values', async (t) => {
+      const db = await openPlace(t, place)
       const files = db.keyspace('files', { key: bytes, value: bytes })
       await Promise.all([db.put(Buffer.of(9), 'old'), files.put(Buffer.of(9), Buffer.of(9))])
       const buffer = Buffer.alloc(1)
@@ -148,7 +124,7 @@ for (const place of placeNames) {
       { by: (uses: number) => number }
     >[]) {
       test(`keepExpiry keeps what getEntry shows, with ${Object.keys(indexes).length} indexes`, async (t) => {
-        const db = await openPlace(t, place, true)
+        const db = await openPlace(t, place)
         const logins = withEntries(db.keyspace('logins', { key: utf8, value: u32, indexes }))
         const expiryOf = async (key: string) => (await logins.getEntry(key))?.expiresAt
         const keep = { keepExpiry: true }
@@ -177,7 +153,7 @@ for (const place of placeNames) {
     }
 
     test('keepExpiry follows the earlier writes of its caller, batch or transaction', async (t) => {
-      const db = await openPlace(t, place, true)
+      const db = await openPlace(t, place)
       const logins = withEntries(db.keyspace('logins', { key: utf8, value: u32 }))
       type Writes = Pick<ReturnType<typeof logins.in>, 'put' | 'delete'>
       const write = (target: Writes): unknown[] => [

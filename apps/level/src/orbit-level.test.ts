@@ -147,3 +147,19 @@ levelTest('clear() refuses only ranges that hold a Redis collection', async (ope
   assert.deepEqual(await db.keys().all(), ['m'])
   assert.equal(owner.count(32), 1)
 })
+
+test('a chained batch copies a buffer that its caller reuses, and an option of the store is refused beside `store`', async () => {
+  const db = new OrbitLevel<Buffer, Buffer>(':memory:', { keyEncoding: 'buffer', valueEncoding: 'buffer' })
+  await db.open()
+  const batch = db.batch()
+  const buffer = Buffer.alloc(1)
+  for (const byte of [1, 2]) batch.put(buffer.fill(byte), buffer)
+  await batch.write()
+  assert.deepEqual(
+    (await db.iterator().all()).map((entry) => Buffer.concat(entry).join()),
+    ['1,1', '2,2'],
+  )
+  await db.close()
+  for (const name of ['readOnly', 'cacheSize', 'durability'])
+    assert.throws(() => new OrbitLevel(':memory:', { [name]: true }), { message: new RegExp(name) })
+})

@@ -14,10 +14,12 @@ import {
   type Durability,
   type OpenOptions,
   open,
+  openConfig,
   type RangeOptions,
   type Reader,
   type Store,
 } from 'orbitkv'
+import { OrbitChainedBatch } from './chained-batch.ts'
 import { levelErrors } from './errors.ts'
 import { type Format, fromBytes, toBytes } from './formats.ts'
 import { boundsOf, type IteratorOptions, OrbitIterator } from './iterator.ts'
@@ -27,6 +29,15 @@ import { OrbitSnapshot } from './snapshot.ts'
 const defaultKeyspace = 0
 /** Keys per batch when `clear` cannot use a range delete. */
 const clearKeysPerBatch = 1000
+/**
+ * The options of `open` and of classic-level, which would be ignored. Others are left alone, because abstract-level passes
+ * them to hooks and plug-ins.
+ */
+const misplacedOptions = [
+  ...Object.keys(openConfig.settings),
+  ...['readOnly', 'share', 'waitForLock', 'tiering', 'multithreading', 'compression', 'cacheSize', 'writeBufferSize'],
+  ...['blockSize', 'maxOpenFiles', 'blockRestartInterval', 'maxFileSize'],
+]
 
 export interface OrbitLevelOptions<Key = string, Value = string> extends AbstractDatabaseOptions<Key, Value> {
   /** Options for the underlying store, as for `open` in the `orbitkv` package. */
@@ -64,6 +75,10 @@ export class OrbitLevel<Key = string, Value = string> extends AbstractLevel<Byte
   constructor(location: string, options?: OrbitLevelOptions<Key, Value>) {
     if (typeof location !== 'string' || location === '') {
       throw new TypeError("The first argument 'location' must be a non-empty string")
+    }
+    const misplaced = misplacedOptions.find((name) => Object(options)[name] !== undefined)
+    if (misplaced !== undefined) {
+      throw new TypeError(`OrbitLevel has no option '${misplaced}'; the options of its store belong in 'store'`)
     }
     const manifest = {
       encodings: { buffer: true, utf8: true, view: true },
@@ -168,6 +183,10 @@ export class OrbitLevel<Key = string, Value = string> extends AbstractLevel<Byte
       else batch.delete(operation.key)
     }
     await batch.commit(durabilityOf(options))
+  }
+
+  _chainedBatch(): OrbitChainedBatch<this, Key, Value, OrbitWriteOptions> {
+    return new OrbitChainedBatch(this, () => this.store.batch(), durabilityOf)
   }
 
   async _clear(options: ClearOptions): Promise<void> {

@@ -23,9 +23,6 @@ import {
 import { checkOptionNames, EngineStore, type EngineStoreOptions, storeErrors } from '@orbitkv/store'
 import type { Store } from './store.ts'
 
-/** @deprecated Use `RepositoryOptions`. */
-export type PlaceOptions = RepositoryOptions
-
 /** Options for accessing a backup repository. */
 export interface RepositoryOptions {
   /** The encryption key: 32 bytes, as a Uint8Array, 64 hexadecimal digits or base64. */
@@ -155,7 +152,7 @@ export class EmbeddedStore extends EngineStore implements Store {
   async backup(target: string, options: BackupOptions = {}): Promise<Backup> {
     this.assertReadable()
     checkOptions(options)
-    checkOptionNames(options, [...repositoryOptions, 'kind', 'bytesPerSecond', 'signal'], 'backup', this.isStrict)
+    checkOptionNames(options, [...repositoryOptions, 'kind', 'bytesPerSecond', 'signal'], 'backup')
     const running = this.#backUp(target, options)
     this.#running.add(running)
     try {

@@ -81,7 +81,6 @@ export type {
   Snapshot,
   SnapshotOptions,
   StandardSchema,
-  Store as BaseStore,
   StoreStats,
   Transaction,
   TransactOptions,
@@ -117,8 +116,6 @@ export type {
   Sealed,
 } from '@orbitkv/store/database'
 export type {
-  AnsweredLike,
-  AnyKeyspace,
   Awaitable,
   AwaitIterable,
   BufferedWrites,
@@ -130,7 +127,6 @@ export type {
   DatabaseKeyspaceReads,
   DatabaseSnapshot,
   DatabaseTransaction,
-  EntryReads,
   IndexKey,
   IndexKeyRange,
   KeepExpiryOption,
@@ -142,8 +138,8 @@ export type {
   KeyspaceWatch,
   KeyspaceWatchOptions,
   PageCursor,
+  PartialDefinition,
   TypedPage,
-  WithEntries,
 } from '@orbitkv/store/typed-codec'
 export { withEntries } from '@orbitkv/store/typed-codec'
 export type {
@@ -159,21 +155,13 @@ export type {
 export {
   type Backup,
   type BackupOptions,
-  type PlaceOptions,
   type RepositoryOptions,
   type RestoreOptions,
   restore,
 } from './backup.ts'
 export { type Backend, backends, openConfig } from './config.ts'
 export { type ConvertOptions, type ConvertReport, convert } from './convert.ts'
-export {
-  asDatabase,
-  type EmbeddedDatabase,
-  type EmbeddedIndex,
-  type EmbeddedIndexReads,
-  type EmbeddedKeyspace,
-  type Indexed,
-} from './database.ts'
+export { asDatabase } from './database.ts'
 export { exportStore } from './engines.ts'
 export { type OpenOptions, open } from './open.ts'
 export { type OpenDatabaseOptions, type OpenedDatabase, openDatabase } from './open-database.ts'

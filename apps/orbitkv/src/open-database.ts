@@ -3,20 +3,21 @@
 import { hasCode } from '@orbitkv/base'
 import type { Client, ConnectOptions } from '@orbitkv/client'
 import { realClock } from '@orbitkv/runtime'
-import { likeServed, storeErrors } from '@orbitkv/store'
-import { type OrbitDatabase, viewOf } from '@orbitkv/store/database'
+import { EmbeddedDatabase, storeErrors } from '@orbitkv/store'
+import type { OrbitDatabase } from '@orbitkv/store/database'
 import { checkOptionNames } from '@orbitkv/store/typed-codec'
 import { type OpenValues, openConfig } from './config.ts'
 import { openErrors } from './engines.ts'
 import { type OpenOptions, open } from './open.ts'
 import type { Store } from './store.ts'
+import { Successor } from './successor.ts'
 
 /** Of several processes that start together with `share`, one has the lock before it has opened its socket. */
 const ownerWaitMs = 15_000
 const ownerPollMs = 50
 
 /** The options of `open` apply to an embedded store, and those of `connect` to a client. Each place ignores the others. */
-export interface OpenDatabaseOptions extends Omit<OpenOptions, 'strict'>, Omit<ConnectOptions, 'strict'> {}
+export interface OpenDatabaseOptions extends OpenOptions, ConnectOptions {}
 
 /** A database, with the store or the client that it uses. */
 export interface OpenedDatabase extends OrbitDatabase {
@@ -29,6 +30,7 @@ export interface OpenedDatabase extends OrbitDatabase {
 }
 
 const clientNames = Object.keys({
+  strict: true,
   username: true,
   password: true,
   token: true,
@@ -43,10 +45,11 @@ const clientNames = Object.keys({
   retryWrites: true,
   reconnect: true,
   traceparent: true,
-} satisfies Record<Exclude<keyof ConnectOptions, 'strict'>, true>)
+} satisfies Record<keyof ConnectOptions, true>)
 
 const storeNames = Object.keys({
   ...openConfig.settings,
+  strict: true,
   createIfMissing: true,
   readOnly: true,
   share: true,
@@ -61,11 +64,12 @@ const storeNames = Object.keys({
   clock: true,
   randomUint32: true,
   table: true,
-} satisfies Record<Exclude<keyof OpenOptions, 'strict' | keyof OpenValues>, true>)
+} satisfies Record<Exclude<keyof OpenOptions, keyof OpenValues>, true>)
 
 /**
  * Opens the database in a directory, at the URL of a server, or at several URLs of a cluster. If another process has opened
- * the directory with `share`, it connects to that process. It also takes a strict store or client that is open already,
+ * the directory with `share`, it connects to that process, and with `share` it takes over when that process ends. `:memory:` gives an
+ * empty database that is not stored. It also takes a store or client that is open already,
  * such as `actors.store`, and leaves closing that to its owner. Fails with the errors of `open` or `connect`.
  *
  * @example
@@ -83,34 +87,37 @@ export async function openDatabase(
 ): Promise<OpenedDatabase> {
   if (typeof options !== 'object' || options === null) throw badArgument('options', 'an object', String(options))
   if (typeof where === 'string' || Array.isArray(where)) {
-    checkOptionNames(options, [...clientNames, ...storeNames], 'openDatabase', true)
-    const handle = await openHandle(where, options)
-    return databaseOn(handle, () => handle.close())
+    checkOptionNames(options, [...new Set([...clientNames, ...storeNames])], 'openDatabase')
+    const successor =
+      typeof where === 'string' && options.share ? new Successor(where, optionsAmong(storeNames, options)) : undefined
+    const handle = await openHandle(where, options, successor)
+    return databaseOn(handle, () => handle.close().finally(() => successor?.close()))
   }
   if (where instanceof URL) throw badArgument('the database', 'a string', 'a URL object')
-  if (Object(where).isStrict !== true) {
-    const found = typeof Object(where).keyspace === 'function' ? 'one without strict' : String(where)
-    throw badArgument('the database', 'a directory, URLs, or a store or client with strict: true', found)
-  }
-  checkOptionNames(options, [], 'openDatabase of a store or client', true)
+  if (typeof Object(where).keyspace !== 'function' || typeof Object(where).put !== 'function')
+    throw badArgument('the database', 'a directory, URLs, a store or a client', String(where))
+  checkOptionNames(options, [], 'openDatabase of a store or client')
   return databaseOn(where as Store | Client, async () => {})
 }
 
-async function openHandle(where: string | readonly string[], options: OpenDatabaseOptions): Promise<Store | Client> {
+async function openHandle(
+  where: string | readonly string[],
+  options: OpenDatabaseOptions,
+  successor: Successor | undefined,
+): Promise<Store | Client> {
   if (typeof where !== 'string' || where.includes('://')) {
     // To ignore this option would let a program write that has asked not to.
     if (options.readOnly)
       throw badArgument('readOnly', 'left out for a URL (connect as a user who cannot write)', 'true')
     return connectTo(where, options)
   }
-  if (/^[\w.-]+:\d+$/.test(where)) throw badArgument('the database', `http://${where} or ./${where}`, where)
   const { clock = realClock, share, readOnly, disk } = options
   for (const deadlineMs = clock.monotonic() + (share ? ownerWaitMs : 0); ; await clock.sleep(ownerPollMs)) {
     try {
-      return await open(where, { ...optionsAmong(storeNames, options), strict: true })
+      return await open(where, optionsAmong(storeNames, options))
     } catch (error) {
       if (!hasCode(error, 'disk.locked') || readOnly || disk) throw error
-      const client = await connectToOwner(where, options)
+      const client = await connectToOwner(where, options, successor)
       if (client !== undefined) return client
       if (clock.monotonic() >= deadlineMs) throw error
     }
@@ -118,15 +125,18 @@ async function openHandle(where: string | readonly string[], options: OpenDataba
 }
 
 /** Resolves to undefined if the directory's owner does not share it. */
-async function connectToOwner(directory: string, options: OpenDatabaseOptions): Promise<Client | undefined> {
+async function connectToOwner(
+  directory: string,
+  options: OpenDatabaseOptions,
+  successor: Successor | undefined,
+): Promise<Client | undefined> {
   // With `reconnect`, the client would wait for ever for an owner that does not share.
-  const { reconnect, ...impatient } = options
+  const { reconnect: _, ...impatient } = options
   const path = /^\.{0,2}\//.test(directory) ? directory : `./${directory}`
   try {
-    const client = await connectTo(path, impatient)
-    if (reconnect === undefined) return client
-    await client.close()
-    return await connectTo(path, options)
+    await (await connectTo(path, impatient)).close()
+    const { connectToDirectory } = await import('@orbitkv/client')
+    return await connectToDirectory(path, optionsAmong(clientNames, options), () => successor?.takeOver())
   } catch (error) {
     if (hasCode(error, 'client.unreachable')) return undefined
     throw error
@@ -135,16 +145,19 @@ async function connectToOwner(directory: string, options: OpenDatabaseOptions): 
 
 async function connectTo(where: string | readonly string[], options: OpenDatabaseOptions): Promise<Client> {
   const { connect } = await import('@orbitkv/client')
-  return connect(where, { ...optionsAmong(clientNames, options), strict: true })
+  return connect(where, optionsAmong(clientNames, options))
 }
 
-function databaseOn(handle: Store | Client, close: () => Promise<void>): OpenedDatabase {
+async function databaseOn(handle: Store | Client, close: () => Promise<void>): Promise<OpenedDatabase> {
   const isEmbedded = !('api' in handle)
   function handleIf(isWanted: boolean, wanted: string): Store | Client {
     if (isWanted) return handle
     throw openErrors.other_handle({ wanted, found: isEmbedded ? 'store' : 'client' })
   }
-  return Object.defineProperties(viewOf(isEmbedded ? likeServed(handle) : handle, close), {
+  const database = isEmbedded
+    ? new EmbeddedDatabase(handle, realClock, close)
+    : (await import('@orbitkv/client')).databaseOf(handle, close)
+  return Object.defineProperties(database, {
     isEmbedded: { value: isEmbedded, enumerable: true },
     store: { get: () => handleIf(isEmbedded, 'store') },
     client: { get: () => handleIf(!isEmbedded, 'client') },

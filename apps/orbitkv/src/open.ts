@@ -30,13 +30,15 @@ import type { Store } from './store.ts'
 import { resolveTiers, type TierOptions, withTiering } from './tiering.ts'
 
 const lockPollMs = 25
+/**
+ * A path whose first segment is an address, has a colon that is not a drive's, is a tilde that no shell has expanded, or
+ * is the text of a missing variable.
+ */
+const noDirectory = /^(?![a-z]:)[^/\\]*:|^(localhost|\d+(\.\d+){3}|~|undefined|null)([/\\,]|$)/i
 
 export interface OpenOptions extends Partial<OpenValues> {
-  /**
-   * Makes probable mistakes errors, such as an unknown option, an undefined prefix or a merge that returns nothing, and reads
-   * each range at one revision (docs/strict.md). Default: false.
-   */
-  readonly strict?: boolean
+  /** Has no effect, because every store is strict. */
+  readonly strict?: true
   /** If false, opening fails unless the store exists. Default: true. */
   readonly createIfMissing?: boolean
   /**
@@ -87,8 +89,8 @@ export interface OpenOptions extends Partial<OpenValues> {
 }
 
 /**
- * Opens the store in a directory, creating it if necessary. Without `backend`, an existing store keeps its own. The
- * path is resolved once, so the store stays where it is if the working directory changes.
+ * Opens the store in a directory, creating it if necessary. Without `backend`, an existing store keeps its own. `:memory:`
+ * selects the backend `memory`. The path is resolved once, so the store stays where it is if the working directory changes.
  *
  * Fails with `engine.wrong_backend`, `engine.package_missing`, `disk.not_a_directory`, `disk.read_only`, `disk.full`,
  * `disk.locked`, `engine.newer_format`, `engine.not_a_store` or `config.invalid`. A damaged store opens read-only:
@@ -113,6 +115,7 @@ export async function openUnshared(path: string, options: OpenOptions): Promise<
   if (typeof options !== 'object' || options === null) {
     throw storeErrors.bad_argument({ name: 'options', expected: 'an object', found: String(options) })
   }
+  if (path === ':memory:') options = { backend: 'memory', ...options }
   const { share = false, waitForLock = 0, clock = realClock } = options
   if (typeof share !== 'boolean')
     throw storeErrors.bad_argument({ name: 'share', expected: 'true or false', found: String(share) })
@@ -143,7 +146,7 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
     createIfMissing,
     share: _share,
     waitForLock: _,
-    strict = false,
+    strict = true,
     readOnly = false,
     replica = false,
     syncOnLoop = true,
@@ -162,9 +165,17 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
     const found = path === '' ? 'an empty string' : String(path)
     throw storeErrors.bad_argument({ name: 'path', expected: 'a directory path', found })
   }
-  for (const [name, flag] of Object.entries({ strict, replica, syncOnLoop, deferUnsyncedWrites })) {
+  if (raw.backend !== 'memory' && noDirectory.test(path)) {
+    const expected = 'a directory (begin its name with ./, or give openDatabase the URL of a server with http://)'
+    throw storeErrors.bad_argument({ name: 'path', expected, found: JSON.stringify(path) })
+  }
+  for (const [name, flag] of Object.entries({ readOnly, replica, syncOnLoop, deferUnsyncedWrites })) {
     if (typeof flag !== 'boolean')
       throw storeErrors.bad_argument({ name, expected: 'true or false', found: String(flag) })
+  }
+  if (strict !== true) {
+    const expected = 'left out, because every store is strict'
+    throw storeErrors.bad_argument({ name: 'strict', expected, found: String(strict) })
   }
   if (!Number.isInteger(memoryShares) || memoryShares < 1) {
     const expected = 'a positive integer'
@@ -224,7 +235,6 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
           path,
           clock,
           config,
-          strict,
           valueBytesMax,
           randomUint32,
           syncOnLoop,

@@ -22,7 +22,6 @@ const pages = [
   'apps/level/README.md',
   'docs/transactions.md',
   'docs/keyspaces.md',
-  'docs/strict.md',
   'docs/watch.md',
   'docs/durability.md',
   'docs/expiry.md',

@@ -1,11 +1,11 @@
 /** The work of a read through an index, and what its caller receives. */
 
 import assert from 'node:assert/strict'
-import { asDatabase, type Codec, type EmbeddedIndex, structured, u32, utf8 } from './index.ts'
+import { asDatabase, type Codec, type IndexReader, structured, u32, utf8 } from './index.ts'
 import { storeTest } from './store-suite.ts'
 
 /** Every way to read the records under one index key. */
-async function readsOf<Key, Value>(index: EmbeddedIndex<Key, Value>, by: string): Promise<unknown[]> {
+async function readsOf<Key, Value>(index: IndexReader<Key, Value>, by: string): Promise<unknown[]> {
   const found = [
     index.get(by),
     await index.getAsync(by),

@@ -302,7 +302,7 @@ describe('building an index', () => {
     const users = store.keyspace('users', { ...codecs, indexes: { byAge: strict } })
     await assert.rejects(users.index('byAge').ready(), /cannot add "a" to index byAge of users: no age/)
     await assert.rejects(users.put('b', { age: null as never }), { code: 'store.index_failed' })
-    await assert.rejects(users.put('b', { age: Number.NaN }), { code: 'store.index_failed' })
+    await assert.rejects(users.put('b', { age: Number.NaN }), { code: 'store.invalid_value' })
     await users.put('a', { age: 1 })
     await users.index('byAge').ready()
     assert.equal(found(users.index('byAge')), 'a')

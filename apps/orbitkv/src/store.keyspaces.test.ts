@@ -11,6 +11,7 @@ import * as v from 'valibot'
 import {
   bytes,
   type Codec,
+  deleteRecord,
   float64,
   json,
   jsonOf,
@@ -202,8 +203,8 @@ describe('counters and merges', () => {
     assert.deepEqual(await people.merge('a', older), { name: 'new', age: 1 })
     await clock.advance(1000)
     assert.equal(people.get('a')?.age, 1)
-    assert.equal(await people.merge('a', () => undefined), undefined)
-    assert.equal(await people.merge('a', () => undefined), undefined)
+    assert.equal(await people.merge('a', () => deleteRecord), undefined)
+    assert.equal(await people.merge('a', () => deleteRecord), undefined)
     assert.equal(people.has('a'), false)
   })
 
@@ -280,7 +281,8 @@ describe('keyspace errors', () => {
     assert.throws(() => [...store.keyspace('counters', { key: u64, value: u64 }).range({ prefix: 1 })], {
       code: 'store.bad_range',
     })
-    await store.keyspace('people', { key: utf8, value: utf8 }).put('a', '{')
+    await people.put('a', ada)
+    await store.keyspace('people', { key: utf8, value: bytes }).put('a', encodeText('{'))
     assert.throws(() => people.get('a'), /cannot decode the record at "a" in people: the codec json/)
     assert.throws(() => [...people.range()], { code: 'store.bad_record' })
     await assert.rejects(people.put('x'.repeat(9 * KiB), ada), { code: 'engine.key_too_large' })
@@ -288,6 +290,7 @@ describe('keyspace errors', () => {
 
   storeTest('a codec that throws writes nothing, including in a batch or transaction', async ({ store }) => {
     const broken = new Error('broken')
+    let isBroken = false
     const value: Codec<string> = {
       name: 'fragile',
       encode(text) {
@@ -295,6 +298,7 @@ describe('keyspace errors', () => {
         return text
       },
       decode() {
+        if (!isBroken) return 'good'
         throw broken
       },
     }
@@ -311,6 +315,7 @@ describe('keyspace errors', () => {
     )
     assert.equal(fragile.has('a'), false)
     await fragile.put('a', 'good')
+    isBroken = true
     assert.throws(() => fragile.get('a'), isNamed)
     assert.throws(() => [...fragile.range()], isNamed)
     await assert.rejects(
@@ -324,7 +329,7 @@ describe('keyspace errors', () => {
     const refused = (code: string, open: (store: Store) => unknown): void => assert.throws(() => open(store), { code })
     refused('store.bad_argument', () => store.keyspace('', users))
     refused('store.bad_argument', () => store.keyspace('x'.repeat(256), users))
-    refused('store.bad_argument', () => store.keyspace('people', { key: utf8 } as never))
+    refused('store.bad_argument', () => store.keyspace('people', { key: utf8, value: null } as never))
     const people = store.keyspace('people', users)
     refused('store.keyspace_codec', () => store.keyspace('people', { key: u64, value: utf8 }))
     refused('store.bad_range', () => [...people.range({ prefix: 'a', gt: 'a' })])

@@ -1,7 +1,6 @@
 /** Collects the commands that are submitted individually during one event loop turn into one batch per shard. */
 
 import { fromPlainError, Job, type PlainError } from '@orbitkv/routing'
-import { reportValueOf } from './commands/fields.ts'
 import { type Ack, type Command, limits, type Result } from './types.ts'
 
 interface Waiting {
@@ -17,7 +16,7 @@ interface Waiting {
 export const isRepeatable = (command: Command): boolean =>
   command.type === 'place' ||
   command.type === 'trade' ||
-  ((command.type === 'fill' || command.type === 'reduce') && reportValueOf(command, 'reportId') !== undefined)
+  ((command.type === 'fill' || command.type === 'reduce') && command.reportId !== undefined)
 
 type Execute = (commands: Command[], job: Job | undefined) => Promise<Result[]>
 

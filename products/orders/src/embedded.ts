@@ -5,7 +5,6 @@ import { hostStore, type ShardHost } from '@orbitkv/shard'
 import type { Store, Transaction } from '@orbitkv/store'
 import { badRequest } from './commands/checks.ts'
 import type { Settle } from './commands/executor.ts'
-import { assertReportFields } from './commands/fields.ts'
 import { ordersErrors } from './errors.ts'
 import { checkOrderOptions } from './options.ts'
 import { Orders } from './orders.ts'
@@ -62,7 +61,7 @@ const openStores = new WeakSet<Store>()
  */
 export async function openOrders(store: Store, options: EmbeddedOptions): Promise<EmbeddedOrders> {
   if (openStores.has(store)) throw ordersErrors.already_open()
-  checkOrderOptions(options, 'openOrders', store.isStrict)
+  checkOrderOptions(options, 'openOrders')
   const guard = new SettleGuard()
   const settle = options?.settle === undefined ? undefined : guard.around(options.settle)
   const opener = store.stats().details.readOnly ? 'reader' : 'writer'
@@ -93,13 +92,10 @@ export class EmbeddedOrders extends Orders implements AsyncDisposable {
   readonly #host: ShardHost
   readonly #release: () => Promise<void>
   readonly #guard: SettleGuard
-  readonly #isStrict: boolean
   #closing: Promise<void> | undefined
 
   constructor(host: ShardHost, release: () => Promise<void>, clock?: Clock, guard?: SettleGuard) {
-    const { isStrict = false } = host.shard(0)!.store
-    super(host.router, clock, (options, call) => checkOrderOptions(options, call, isStrict))
-    this.#isStrict = isStrict
+    super(host.router, clock, checkOrderOptions)
     this.#host = host
     this.#release = release
     this.#guard = guard ?? new SettleGuard()
@@ -134,10 +130,6 @@ export class EmbeddedOrders extends Orders implements AsyncDisposable {
   /** Calls `close` at the end of an `await using` block. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close()
-  }
-
-  protected override assertCommand(command: Command): void {
-    if (this.#isStrict) assertReportFields(command)
   }
 
   protected override assertOpen(): void {

@@ -1,4 +1,4 @@
-/** The options that each kind of call takes. The store's check reports any other. */
+/** The options that each kind of call takes. The store's check refuses any other. */
 
 import { checkOptionNames } from '@orbitkv/store'
 import { fieldsOf } from './commands/fields.ts'
@@ -26,9 +26,9 @@ const optionNames = {
 type OptionsKind = keyof typeof optionNames
 export type CheckOptions = (options: unknown, call: OptionsKind) => void
 
-/** Warns of an unknown option. With `isStrict`, it refuses one. */
-export function checkOrderOptions(options: unknown, call: OptionsKind, isStrict = false): void {
+/** Refuses an unknown option. */
+export function checkOrderOptions(options: unknown, call: OptionsKind): void {
   // A controller has a `signal`, and so serves as the options of a feed.
   if (call === 'a feed of orders' && options instanceof AbortController) return
-  checkOptionNames(options, optionNames[call], call, isStrict)
+  checkOptionNames(options, optionNames[call], call)
 }

@@ -6,7 +6,7 @@ import type { Clock } from '@orbitkv/runtime'
 import { type Listing, listPage } from './book/listings.ts'
 import { CallBatcher, isRepeatable } from './call-batcher.ts'
 import { badRequest } from './commands/checks.ts'
-import { assertFields, assertTypeOf, reportFieldsOf, reportValueOf } from './commands/fields.ts'
+import { assertFields, assertReportFields, assertTypeOf, reportFieldsOf, reportValueOf } from './commands/fields.ts'
 import { reportsNeedUpgrade } from './commands/late-fills.ts'
 import { assertInstrumentName, type InstrumentRules } from './commands/rules.ts'
 import { depthChanges } from './depth-changes.ts'
@@ -396,9 +396,6 @@ export class Orders {
   /** Lets a subclass reject calls, for example after it is closed, by throwing. */
   protected assertOpen(): void {}
 
-  /** Lets a subclass reject one command of a batch, by throwing. */
-  protected assertCommand(_command: Command): void {}
-
   /** Sends the queued single commands, so that later calls do not overtake them. */
   protected beginCall(): void {
     this.assertOpen()
@@ -526,7 +523,7 @@ export class Orders {
     for (let index = 0; index < commands.length; index++) {
       const command = commands[index] as Command & Partial<Placement>
       try {
-        this.assertCommand(command)
+        assertReportFields(command)
         // A leader of cluster version 1 would silently ignore `data`.
         if (!isUpgraded && command?.data) throw needsUpgrade('the field data')
         if (!isUpgraded && command?.type === 'trade') throw needsUpgrade('a trade')

@@ -19,9 +19,6 @@ export interface ConnectOrdersOptions {
   readonly tls?: (Partial<Record<'ca' | 'cert' | 'key', string | Uint8Array>> & { servername?: string }) | undefined
   /** How long a call or an interrupted stream keeps trying, in milliseconds. Default: 30,000. */
   readonly timeout?: number | undefined
-  /**
-   * Refuses what the orders of a strict store refuse: an unknown option, and a `reportId` or `allowLate` that is misspelt or invalid.
-   * Default: false, which only warns.
-   */
-  readonly strict?: boolean | undefined
+  /** Has no effect, because every client is strict. */
+  readonly strict?: true | undefined
 }

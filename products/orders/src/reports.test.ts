@@ -6,7 +6,6 @@ import { type TestContext, test } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { hostStore } from '@orbitkv/shard'
-import { isRepeatable } from './call-batcher.ts'
 import { memoryArchive } from './churn-suite.ts'
 import { type EmbeddedOptions, openOrders } from './embedded.ts'
 import { keyspaces, viewOf } from './format/schema.ts'
@@ -64,16 +63,15 @@ test('a report id counts once, in one batch, after a restart and after archiving
   }
 })
 
-test("a value that no report field can have is the caller's own", async (t) => {
+test('a value that no report field can have is refused', async (t) => {
   const { orders } = await Embedded.open(t)
   await orders.place(placement('a', { quantity: '100' }))
   const ids = [7, null, '', 'é'.repeat(33), 'a\0', '\ud800', { day: 1 }].map((reportId) => ({ reportId }))
-  for (const own of [...ids, ...ids, { allowLate: 'yes' }, { allowLate: null }]) {
+  for (const own of [...ids, { allowLate: 'yes' }, { allowLate: null }]) {
     const fill = { type: 'fill', ...first, quantity: '1', ...(own as object) } as const
-    assert.equal((await orders.fill(fill)).duplicate, false)
-    assert.equal(isRepeatable(fill), false)
+    await assert.rejects(orders.fill(fill), code('bad_request'))
   }
-  assert.equal((await orders.get(first))?.filled, '16')
+  assert.equal((await orders.get(first))?.filled, '0')
 })
 
 test('a report id belongs to its order, and means nothing to other commands', async (t) => {

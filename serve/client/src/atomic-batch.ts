@@ -3,12 +3,15 @@
 import { queueOf, writeAtomically } from './atomic-write.ts'
 import { after, checkNames, deleteOperation, type NamedKeyspace, type Operation, putOperation } from './encoding.ts'
 import { clientErrors } from './errors.ts'
+import { hashOf } from './key-turns.ts'
 import type { Remote } from './reader.ts'
 import type { BatchBuilder, Bytes, ExpiryOptions, WriteOptions } from './types.ts'
 
 export class AtomicBatch implements BatchBuilder {
+  declare readonly '~sealed': 'batch'
   readonly #remote: Remote
   readonly #operations: Operation[] = []
+  readonly #checks = new Set<Promise<void>>()
   #isCommitted = false
 
   constructor(remote: Remote) {
@@ -29,22 +32,36 @@ export class AtomicBatch implements BatchBuilder {
 
   putIn(keyspace: NamedKeyspace | undefined, key: Bytes, value: Bytes, options?: ExpiryOptions): this {
     this.#assertOpen()
-    this.#operations.push(putOperation(keyspace, key, value, options, this.#remote.transport.isStrict))
+    this.#operations.push(putOperation(keyspace, key, value, options))
     return this
   }
 
   deleteIn(keyspace: NamedKeyspace | undefined, key: Bytes, ignored?: never): this {
     this.#assertOpen()
-    this.#operations.push(deleteOperation(keyspace, key, ignored, this.#remote.transport.isStrict))
+    this.#operations.push(deleteOperation(keyspace, key, ignored))
     return this
+  }
+
+  /** Makes the commit depend on the comparison of a codec, if that is still running. */
+  waitFor(checking: Promise<void> | undefined): void {
+    if (checking !== undefined) this.#checks.add(checking)
   }
 
   async commit(options: WriteOptions = {}): Promise<number> {
     this.#assertOpen()
-    checkNames(options, 'commit', this.#remote.transport.isStrict)
+    checkNames(options, 'commit')
     this.#isCommitted = true
     const operations = withKeptExpiries(this.#operations)
-    return (await writeAtomically(this.#remote, { intent: 'batch', conditions: [], operations }, options)).revision
+    const remote = this.#remote
+    const write = { intent: 'batch', conditions: [], operations } as const
+    if (this.#checks.size === 0) return (await writeAtomically(remote, write, options)).revision
+    // The batch waits in its turn, so that later writes of its keys do not overtake it.
+    const send = async (given: WriteOptions): Promise<number> => {
+      await Promise.all(this.#checks)
+      return (await (await remote.transport.loadQueries()).writeIndexed(remote, write, given)).revision
+    }
+    const hashes = operations.map(({ keyspace, key }) => hashOf(keyspace, key))
+    return remote.turns.run('indexed', hashes, send, options, remote.transport.timeoutOf(options))
   }
 
   #assertOpen(): void {

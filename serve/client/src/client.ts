@@ -1,25 +1,23 @@
 /** `connect`, and the client that it returns. */
 
-import { warnOnce } from '@orbitkv/base'
 import { portableClock } from '@orbitkv/runtime/portable'
-import { argumentErrors, type KeyspaceDefinition, RetryQueues } from '@orbitkv/store/typed-rules'
+import type { OrbitDatabase, OrbitKeyspace, OrbitKeyspaceOptions } from '@orbitkv/store/database'
+import { argumentErrors, type KeyspaceDefinition, RetryQueues, sealed, withCodecs } from '@orbitkv/store/typed-rules'
 import { AtomicBatch } from './atomic-batch.ts'
 import { Batcher } from './batcher.ts'
-import { checkNames, refuseOption } from './encoding.ts'
+import { checkNames, checkOptions, refuseOption } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import { KeyTurns } from './key-turns.ts'
 import { RemoteKeyspace } from './keyspace.ts'
-import type { ClientDatabase } from './keyspace-types.ts'
 import { remoteLeases } from './leases.ts'
 import type { Platform } from './platform.ts'
 import type * as Queries from './queries/index.ts'
 import { RemoteSnapshot } from './reader.ts'
 import { isTransient, retry } from './retry.ts'
-import { transact } from './transaction.ts'
+import { type RemoteTransaction, transact } from './transaction.ts'
 import { Transport } from './transport.ts'
 import type {
   Api,
-  BatchBuilder,
   Bytes,
   CallOptions,
   Client,
@@ -28,11 +26,9 @@ import type {
   Leases,
   ReadBytes,
   ReadOptions,
-  Snapshot,
   SnapshotOptions,
   TlsOptions,
   Tokens,
-  Transaction,
   TransactOptions,
   Watch,
   WatchChange,
@@ -94,9 +90,35 @@ function refusePath(): never {
   throw clientErrors.bad_argument({ name: 'url', expected: 'absolute outside a web page' })
 }
 
-/** Returns the same client, with the types of indexes, counts and pages. */
-export function asDatabase(client: Client): ClientDatabase {
-  return client as ClientDatabase
+/** Returns its argument. Every client has the types of `Database`. */
+export function asDatabase(client: Client): Client {
+  return client
+}
+
+/** The calls of a client that a database has. The client implements them itself, and the compiler checks that here. */
+export function databaseOf(given: Client, close: () => Promise<void>): OrbitDatabase {
+  const client = given as RemoteClient
+  return sealed<Omit<OrbitDatabase, '~sealed'>, 'database'>({
+    keyspace: <Value, Key, IndexName extends string, Input>(
+      name: string,
+      options?: OrbitKeyspaceOptions<Value, Key, IndexName, Input>,
+    ) => {
+      const keyspace: OrbitKeyspace<Value, Key> = client.keyspace<Key, Value>(name, options)
+      // A write takes the input of the schema, which the keyspace validates.
+      return keyspace as OrbitKeyspace<Value, Key, IndexName, Value & Input> as OrbitKeyspace<
+        Value,
+        Key,
+        IndexName,
+        Input
+      >
+    },
+    batch: () => client.batch(),
+    transact: (run, options) => client.transact(run, options),
+    snapshot: (options) => client.snapshot(options),
+    leases: sealed(client.leases),
+    close,
+    [Symbol.asyncDispose]: close,
+  })
 }
 
 let queries: typeof Queries | undefined
@@ -108,8 +130,7 @@ async function loadQueries(): Promise<typeof Queries> {
   return queries
 }
 
-class RemoteClient extends RemoteWriter implements ClientDatabase {
-  declare readonly isStrict: boolean
+class RemoteClient extends RemoteWriter implements Client {
   declare readonly api: Api
   declare readonly leases: Leases
   declare readonly tokens: Tokens
@@ -126,7 +147,6 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
       },
       {},
     )
-    this.isStrict = transport.isStrict
     this.api = transport
     this.leases = remoteLeases(transport)
     this.tokens = remoteTokens(transport)
@@ -136,16 +156,19 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
     return this.remote.transport.session
   }
 
-  batch(): BatchBuilder {
+  batch(): AtomicBatch {
     return new AtomicBatch(this.remote)
   }
 
-  keyspace<Key, Value>(name: string, options: KeyspaceDefinition<Key, Value>): RemoteKeyspace<Key, Value> {
-    return new RemoteKeyspace(this.remote, name, options)
+  keyspace<Key, Value>(
+    name: string,
+    options?: Partial<KeyspaceDefinition<Key, Value, string>>,
+  ): RemoteKeyspace<Key, Value> {
+    return new RemoteKeyspace(this.remote, name, withCodecs(options))
   }
 
   transact<Result>(
-    run: (tx: Transaction) => Result | PromiseLike<Result>,
+    run: (tx: RemoteTransaction) => Result | PromiseLike<Result>,
     options: TransactOptions = {},
   ): Promise<Result> {
     return transact(this.remote, run, options)
@@ -155,17 +178,16 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
     yield* (await loadQueries()).history(this.remote.transport, key, options)
   }
 
-  async snapshot(options: SnapshotOptions = {}): Promise<Snapshot> {
+  async snapshot(options: SnapshotOptions = {}): Promise<RemoteSnapshot> {
+    checkOptions(options)
     const { at } = options
     refuseOption(options, 'revision', 'revisions are per shard')
-    checkNames(options, 'snapshot', this.isStrict)
+    checkNames(options, 'snapshot')
     if (typeof at === 'string') return new RemoteSnapshot(this.remote, at)
     if (at !== undefined && !(at instanceof Date))
       throw clientErrors.bad_argument({ name: 'at', expected: 'a Date or the token of a snapshot' })
     const snapshot = await RemoteSnapshot.take(this.remote, { time: at?.getTime() }, options)
-    // An older server does not say whether a snapshot is whole, but that of a single shard always is.
-    if (this.isStrict && !(snapshot.isWhole ?? !snapshot.token.includes(','))) throw argumentErrors.snapshot_not_whole()
-    if (snapshot.isWhole === false) warnOnce('ORBIT_SNAPSHOT_NOT_WHOLE', 'a snapshot may have part of a transaction')
+    if (snapshot.isWhole === false) throw argumentErrors.snapshot_not_whole()
     return snapshot
   }
 
@@ -191,11 +213,11 @@ function remoteTokens(transport: Transport): Tokens {
   }
   return {
     async issue(rules, options = {}) {
-      checkNames(options, 'tokens.issue', transport.isStrict)
+      checkNames(options, 'tokens.issue')
       return (await post<{ token: string }>('/v1/tokens', { rules, ttl: options.ttl }, options)).token
     },
     async revoke(token, options) {
-      checkNames(options, 'tokens.revoke', transport.isStrict)
+      checkNames(options, 'tokens.revoke')
       await post('/v1/tokens/revoke', { token }, options)
     },
   }

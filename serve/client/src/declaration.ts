@@ -9,13 +9,21 @@ import type { Description } from './queries/remote-indexes.ts'
 import type { Remote } from './reader.ts'
 import type { ReadOptions } from './types.ts'
 
+interface Comparison {
+  readonly isWriting: boolean
+  running?: Promise<void> | undefined
+  refusal?: unknown
+  /** The server did not answer, so the next use asks again. */
+  isUnanswered?: true
+}
+
 export class Declaration {
   declare readonly remote: Remote
   declare readonly keyspace: NamedKeyspace
   /** For each index, the keyspace definition that declared it last. */
   readonly indexes: Map<string, KeyspaceDefinition<unknown, unknown, string>> = new Map()
-  /** The value codecs that were compared with the stored one, and whether each has written. */
-  readonly #codecs = new Map<string, boolean>()
+  /** For each value codec, its comparison with the stored one: first for reads, and then for writes. */
+  readonly #codecs = new Map<string, Comparison>()
 
   constructor(remote: Remote, keyspace: NamedKeyspace) {
     this.remote = remote
@@ -33,17 +41,31 @@ export class Declaration {
     }
   }
 
-  /** Warns if the keyspace has another value codec. The server records that of the first writer. */
-  noteValueCodec(name: string, isWriting: boolean): void {
-    const hasWritten = this.#codecs.get(name)
-    if (hasWritten || hasWritten === isWriting) return
-    this.#codecs.set(name, isWriting)
-    const { keyspace } = this
-    this.send({ action: 'describe', valueCodec: isWriting ? name : undefined }, { timeout: describeMsMax })
-      .then(({ shards }) => {
-        for (const { valueCodec } of shards) checkValueCodec(keyspace.name, valueCodec, name)
-      })
-      // An older server has no such route, and the program's own calls report an outage.
-      .catch(() => {})
+  /**
+   * Throws `store.value_codec` if the keyspace is known to have another value codec. Until that is known, it returns a promise
+   * to wait for. The server records the codec of the first writer.
+   */
+  checkCodec(name: string, isWriting: boolean): Promise<void> | undefined {
+    const known = this.#codecs.get(name)
+    if (known?.refusal) throw known.refusal
+    if (known && !known.isUnanswered && (known.isWriting || !isWriting)) return known.running
+    const comparison: Comparison = { isWriting }
+    const request = { action: 'describe', valueCodec: isWriting ? name : undefined }
+    const running = this.send(request, { timeout: describeMsMax })
+      .then(
+        ({ shards }) => {
+          for (const { valueCodec } of shards) checkValueCodec(this.keyspace.name, valueCodec, name)
+        },
+        // One shard may be down, and the program's own calls report an outage of theirs.
+        () => {
+          comparison.isUnanswered = true
+        },
+      )
+      .finally(() => (comparison.running = undefined))
+    running.catch((error) => (comparison.refusal = error))
+    // Calls wait for one attempt only, so that a shard that stays down does not slow the others.
+    if (!known?.isUnanswered) comparison.running = running
+    this.#codecs.set(name, comparison)
+    return comparison.running
   }
 }

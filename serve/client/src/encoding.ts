@@ -2,7 +2,7 @@
 
 import { isBytes } from '@orbitkv/base'
 import { encodeText, fromBase64, fromLatin1, toBase64, toLatin1 } from '@orbitkv/bytes/portable'
-import { checkOptionNames, type KeepExpiryOption, keepsExpiry, optionNames } from '@orbitkv/store/typed-rules'
+import { checkOptionNames, checkWellFormed, type KeepExpiryOption, optionNames } from '@orbitkv/store/typed-rules'
 import type { PackedOperation } from '@orbitkv/wire'
 import { clientErrors } from './errors.ts'
 import { ttlMsMax } from './limits.ts'
@@ -95,9 +95,10 @@ const knownOptions = {
   'tokens.revoke': call,
 }
 
-/** Warns of the options that a call does not have. A strict client refuses them, and undefined bounds and conditions. */
-export function checkNames(options: unknown, call: keyof typeof knownOptions, isStrict: boolean): void {
-  checkOptionNames(options, knownOptions[call], call, isStrict)
+/** Refuses the options that a call does not have, and undefined bounds and conditions. */
+export function checkNames(options: unknown, call: keyof typeof knownOptions): void {
+  if (options !== undefined && call !== 'a buffered delete') checkOptions(options as CallOptions)
+  checkOptionNames(options, knownOptions[call], call)
 }
 
 /** Throws if an unsupported option is set, because ignoring it would silently give a different result. */
@@ -107,6 +108,7 @@ export function refuseOption(options: object, name: string, reason: string): voi
 }
 
 export function checkBytes(bytes: unknown, name: string): void {
+  if (typeof bytes === 'string' && name !== 'value') checkWellFormed(bytes, name)
   if (typeof bytes === 'string' || isBytes(bytes)) return
   throw clientErrors.bad_argument({ name, expected: 'a string or a Uint8Array' })
 }
@@ -118,16 +120,12 @@ export function toBytes(bytes: Bytes, name: string): Uint8Array {
 
 function copyOf(bytes: Bytes, name: string): Bytes {
   checkBytes(bytes, name)
-  return typeof bytes === 'string' ? bytes : bytesFrom(bytes)
+  // Node takes a small copy from its pool, which is much faster than a new buffer. No read returns this one.
+  return typeof bytes === 'string' ? bytes : (globalThis.Buffer?.from(bytes) ?? bytesFrom(bytes))
 }
 
-/**
- * The bytes of a key or value, in memory of their own, so that keeping them does not keep a reply. They start at a multiple of
- * 8, so that a typed array can view them. Node takes a small copy from its pool, which is much faster than a new buffer.
- */
+/** The bytes of a key or value in a buffer of their own, through which nobody can reach any other value. */
 export function bytesFrom(bytes: Bytes = ''): ReadBytes {
-  const buffer = globalThis.Buffer?.from(bytes)
-  if (buffer !== undefined) return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
   return typeof bytes === 'string' ? (encodeText(bytes) as ReadBytes) : new Uint8Array(bytes)
 }
 
@@ -146,12 +144,11 @@ export function putOperation(
   key: Bytes,
   value: Bytes,
   options: ExpiryOptions & KeepExpiryOption = {},
-  isStrict = false,
 ): Operation {
-  checkNames(options, keyspace ? 'a buffered typed put' : 'a buffered put', isStrict)
+  checkNames(options, keyspace ? 'a buffered typed put' : 'a buffered put')
   checkExpiry(options)
   const { ttl, lease } = options
-  const keepExpiry = (keyspace && keepsExpiry(options)) || undefined
+  const keepExpiry = (keyspace && options.keepExpiry) || undefined
   return { op: 'put', keyspace, key: copyOf(key, 'key'), value: copyOf(value, 'value'), ttl, lease, keepExpiry }
 }
 
@@ -162,13 +159,8 @@ export function after(earlier: Operation | undefined, operation: Operation): Ope
   return { ...operation, ttl, lease, keepExpiry: earlier.keepExpiry === true }
 }
 
-export function deleteOperation(
-  keyspace: NamedKeyspace | undefined,
-  key: Bytes,
-  ignored?: never,
-  isStrict = false,
-): Operation {
-  checkNames(ignored, 'a buffered delete', isStrict)
+export function deleteOperation(keyspace: NamedKeyspace | undefined, key: Bytes, ignored?: never): Operation {
+  checkNames(ignored, 'a buffered delete')
   return { op: 'delete', keyspace, key: copyOf(key, 'key') }
 }
 

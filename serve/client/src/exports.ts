@@ -2,8 +2,6 @@
 
 export { hasCode, OrbitError } from '@orbitkv/base'
 export type {
-  AnsweredLike,
-  AnyKeyspace,
   Awaitable,
   AwaitIterable,
   Database,
@@ -12,18 +10,17 @@ export type {
   DatabaseKeyspace,
   DatabaseSnapshot,
   DatabaseTransaction,
-  EntryReads,
   IndexKey,
   IndexKeyRange,
   KeepExpiryOption,
   KeyspaceChange,
   KeyspaceDefinition,
   KeyspaceWatch,
+  PartialDefinition,
   TypedPage,
-  WithEntries,
 } from '@orbitkv/store/typed-rules'
 export { deleteRecord, withEntries } from '@orbitkv/store/typed-rules'
-export { asDatabase, type Connect, type CreateClient } from './client.ts'
+export { asDatabase, type Connect, type CreateClient, databaseOf } from './client.ts'
 export { encodePathSegment } from './encoding.ts'
 export { clientErrors, ServerError } from './errors.ts'
 export type * from './keyspace-types.ts'

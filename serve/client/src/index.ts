@@ -7,6 +7,7 @@ import { clientErrors } from './errors.ts'
 import { nodeHttp } from './node-http.ts'
 import { openNodeSocket } from './node-socket.ts'
 import { ownerUrl, platformOf } from './owner.ts'
+import type { Client, ConnectOptions } from './types.ts'
 
 export * from './exports.ts'
 
@@ -24,10 +25,17 @@ const platform = { http: nodeHttp, openSocket: openNodeSocket }
  * console.log(await client.get('greeting'))
  * await client.close()
  */
-export const connect: Connect = async (url, options) => {
-  if (!isDirectoryPath(url)) return connectWith(platform)(url, options)
+export const connect: Connect = async (url, options) =>
+  isDirectoryPath(url) ? connectToDirectory(url, options) : connectWith(platform)(url, options)
+
+/** Connects to the owner of a directory. `onAbsent` is called whenever a connection to the owner fails. */
+export async function connectToDirectory(
+  url: string,
+  options?: ConnectOptions,
+  onAbsent?: () => void,
+): Promise<Client> {
   try {
-    return await connectWith(platformOf(url))(ownerUrl, options)
+    return await connectWith(platformOf(url, onAbsent))(ownerUrl, options)
   } catch (error) {
     if (!hasCode(error, 'client.unreachable')) throw error
     const reason = `no process of this user has opened it with share: true (${(error as OrbitError).details.reason})`

@@ -9,7 +9,6 @@ import type {
   IndexKey,
   IndexKeyRange,
   KeepExpiryOption,
-  KeyspaceDefinition,
   KeyspaceEntry,
   Listing,
   TypedEntry,
@@ -18,7 +17,6 @@ import type {
 import type {
   BatchBuilder,
   CallOptions,
-  Client,
   DeleteOptions,
   ExpiryOptions,
   PutOptions,
@@ -35,15 +33,20 @@ export type { KeyspaceEntry, TypedEntry, TypedRange }
 
 export type KeyspaceOptions<Key, Value> = Omit<EmbeddedOptions<Key, Value>, 'indexes'>
 
-export interface KeyspaceReader<Key, Value> {
+export interface KeyspaceReader<Key, Value, IndexName extends string = never>
+  extends Listing<Key, Value, TypedRange<Key> & ReadOptions> {
   /** Resolves to the value, or to undefined if the key does not exist. */
   get(key: Key, options?: ReadOptions): Promise<Value | undefined>
+  /** Like `get`, but resolves to the value with its revision and expiry. */
+  getEntry(key: Key, options?: ReadOptions): Promise<KeyspaceEntry<Key, Value> | undefined>
   /** Resolves to the values in the order of `keys`, with undefined for each missing key. */
   getMany(keys: readonly Key[], options?: ReadOptions): Promise<(Value | undefined)[]>
   /** Resolves to whether the key exists. */
   has(key: Key, options?: ReadOptions): Promise<boolean>
   /** Iterates over the entries in the order of their keys, and fetches them page by page. */
   range(options?: TypedRange<Key> & ReadOptions): AsyncIterable<TypedEntry<Key, Value>>
+  /** Returns a reader of a declared index. */
+  index(name: IndexName): Index<Key, Value>
   /** The `*Async` methods are aliases of those above, so that code written for the embedded store also runs here. */
   getAsync: KeyspaceReader<Key, Value>['get']
   getManyAsync: KeyspaceReader<Key, Value>['getMany']
@@ -62,7 +65,8 @@ export interface KeyspaceBatch<Key, Value> {
   commit(options?: WriteOptions): Promise<number>
 }
 
-export interface KeyspaceTransaction<Key, Value> extends KeyspaceReader<Key, Value> {
+export interface KeyspaceTransaction<Key, Value, IndexName extends string = never>
+  extends KeyspaceReader<Key, Value, IndexName> {
   /** Buffers a put until the transaction commits. */
   put(key: Key, value: Value, options?: ExpiryOptions & KeepExpiryOption): void
   /** Buffers a delete until the transaction commits. */
@@ -87,7 +91,9 @@ export type TypedChange<Key, Value> = Pick<WatchChange, 'revision' | 'time' | 'l
     | { readonly kind: 'delete' | 'expire' | 'evict'; readonly value: undefined }
   )
 
-export interface TypedKeyspace<Key, Value> extends KeyspaceReader<Key, Value> {
+export interface TypedKeyspace<Key, Value, IndexName extends string = never>
+  extends KeyspaceReader<Key, Value, IndexName>,
+    Pick<DatabaseKeyspace<Key, Value>, 'clear' | 'dropIndex'> {
   readonly name: string
   /** Writes a key and resolves to its new revision. */
   put(key: Key, value: Value, options?: PutOptions & KeepExpiryOption): Promise<number>
@@ -98,8 +104,8 @@ export interface TypedKeyspace<Key, Value> extends KeyspaceReader<Key, Value> {
    */
   batch(shared?: BatchBuilder): KeyspaceBatch<Key, Value>
   /**
-   * Atomically replaces the value with the result of `change`, or deletes the key if the result is `deleteRecord`. Undefined
-   * also deletes it, which a strict client refuses. `change` must be synchronous, and runs again after a conflict with another client.
+   * Atomically replaces the value with the result of `change`, or deletes the key if the result is `deleteRecord`. `change`
+   * must be synchronous, and runs again after a conflict with another client.
    */
   merge(
     key: Key,
@@ -111,47 +117,18 @@ export interface TypedKeyspace<Key, Value> extends KeyspaceReader<Key, Value> {
   /** Streams the changes of a key, a prefix, a range or the whole keyspace. */
   watch(options?: TypedWatchOptions<Key>): Watch<TypedChange<Key, Value>>
   /** Returns a reader of this keyspace as of a snapshot. */
-  at(snapshot: Snapshot): KeyspaceReader<Key, Value>
+  at(snapshot: Snapshot): KeyspaceReader<Key, Value, IndexName>
   /** Returns a view that reads and writes this keyspace inside a transaction. */
-  in(tx: Transaction): KeyspaceTransaction<Key, Value>
+  in(tx: Transaction): KeyspaceTransaction<Key, Value, IndexName>
 }
 
-export interface ClientIndexReads<Key, Value> {
+export interface Index<Key, Value>
+  extends Listing<Key, Value, IndexKeyRange & ReadOptions>,
+    Pick<DatabaseIndex<Key, Value>, 'ready'> {
   /** Resolves to the first entry with exactly this index key. */
   get(by: IndexKey, options?: ReadOptions): Promise<TypedEntry<Key, Value> | undefined>
   /** Iterates in order of index key, then of primary key, across all shards. */
   range(options?: IndexKeyRange & ReadOptions): AsyncIterable<TypedEntry<Key, Value>>
-  getAsync: ClientIndexReads<Key, Value>['get']
-  rangeAsync: ClientIndexReads<Key, Value>['range']
-}
-
-export interface ClientIndex<Key, Value>
-  extends ClientIndexReads<Key, Value>,
-    Listing<Key, Value, IndexKeyRange & ReadOptions>,
-    Pick<DatabaseIndex<Key, Value>, 'ready'> {}
-
-export interface WithIndexes<Key, Value, IndexName> {
-  /** Returns a reader of a declared index. */
-  index(name: IndexName): ClientIndexReads<Key, Value>
-}
-
-export interface ClientKeyspace<Key, Value, IndexName extends string = never>
-  extends TypedKeyspace<Key, Value>,
-    Listing<Key, Value, TypedRange<Key> & ReadOptions>,
-    Pick<DatabaseKeyspace<Key, Value>, 'clear' | 'dropIndex'> {
-  /** Returns a reader of a declared index. */
-  index(name: IndexName): ClientIndex<Key, Value>
-  /** Returns a reader of this keyspace as of a snapshot. */
-  at(snapshot: Snapshot): KeyspaceReader<Key, Value> & WithIndexes<Key, Value, IndexName>
-  /** Returns a view that reads and writes this keyspace inside a transaction. */
-  in(tx: Transaction): KeyspaceTransaction<Key, Value> & WithIndexes<Key, Value, IndexName>
-}
-
-/** A client whose keyspaces have the types of indexes, counts and pages. It satisfies `Database`. */
-export interface ClientDatabase extends Client {
-  /** Opens a typed keyspace, and declares its indexes. */
-  keyspace<Key, Value, IndexName extends string = never>(
-    name: string,
-    definition: KeyspaceDefinition<Key, Value, IndexName>,
-  ): ClientKeyspace<Key, Value, IndexName>
+  getAsync: Index<Key, Value>['get']
+  rangeAsync: Index<Key, Value>['range']
 }

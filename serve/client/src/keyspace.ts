@@ -1,5 +1,6 @@
 /** Typed keyspaces. The client applies codecs and schemas as the embedded store does; the server sees only bytes. */
 
+import type { OrbitBatch, OrbitSnapshot, OrbitTransaction, Sealed } from '@orbitkv/store/database'
 import {
   argumentErrors,
   badRecord,
@@ -11,8 +12,9 @@ import {
   type KeepExpiryOption,
   type KeyspaceDefinition,
   type KeyspaceEntry,
-  keepsExpiry,
   type PageCursor,
+  type RunningReads,
+  sealed,
   shown,
   sumOf,
   type TypedPage,
@@ -26,6 +28,7 @@ import {
   checkExpiry,
   checkInteger,
   checkNames,
+  checkOptions,
   deleteOperation,
   type NamedKeyspace,
   type Operation,
@@ -36,8 +39,7 @@ import {
 import { clientErrors } from './errors.ts'
 import { hashOf } from './key-turns.ts'
 import type {
-  ClientIndex,
-  ClientKeyspace,
+  Index,
   KeyspaceBatch,
   KeyspaceOptions,
   KeyspaceReader,
@@ -45,6 +47,7 @@ import type {
   MergeOptions,
   TypedChange,
   TypedEntry,
+  TypedKeyspace,
   TypedRange,
   TypedWatchOptions,
 } from './keyspace-types.ts'
@@ -73,13 +76,13 @@ type Change<Value> = (value: Value | undefined) => Value | undefined
 
 export class TypedReader<Key, Value>
   extends Reads<Key, Value, TypedRange<Key> & ReadOptions, TypedEntry<Key, Value>>
-  implements KeyspaceReader<Key, Value>
+  implements KeyspaceReader<Key, Value, string>
 {
+  declare readonly '~sealed': 'keyspace'
   declare readonly name: string
   declare readonly declaration: Declaration
   declare readonly codecs: KeyspaceOptions<Key, Value>
   declare readonly raw: RemoteReader | RemoteTransaction
-  declare readonly isStrict: boolean
   declare protected readonly loadQueries: LoadQueries
 
   constructor(declaration: Declaration, codecs: KeyspaceOptions<Key, Value>, raw: RemoteReader | RemoteTransaction) {
@@ -88,35 +91,47 @@ export class TypedReader<Key, Value>
     this.declaration = declaration
     this.codecs = codecs
     this.raw = raw
-    this.isStrict = declaration.remote.transport.isStrict
     this.loadQueries = declaration.remote.transport.loadQueries
   }
 
-  index(name: string): ClientIndex<Key, Value> {
+  index(name: string): Index<Key, Value> & Sealed<'index'> {
     if (!this.declaration.indexes.has(name)) throw argumentErrors.no_such_index({ keyspace: this.name, index: name })
     const load = async (): Promise<IndexReader<Key, Value>> => new (await this.loadQueries()).IndexReader(this, name)
-    const get: ClientIndex<Key, Value>['get'] = async (by, options) => (await load()).get(by, options)
-    const range: ClientIndex<Key, Value>['range'] = async function* (options) {
+    const get: Index<Key, Value>['get'] = (by, options) => this.#track(load().then((index) => index.get(by, options)))
+    const entries: Index<Key, Value>['range'] = async function* (options) {
       yield* (await load()).range(options)
     }
-    return {
+    const range: typeof entries = (options) => this.#reads?.trackSteps(entries(options)) ?? entries(options)
+    return sealed<Index<Key, Value>, 'index'>({
       get,
       getAsync: get,
       range,
       rangeAsync: range,
-      count: async (options) => (await load()).count(options),
-      page: async (options) => (await load()).page(options),
+      count: (options) => this.#track(load().then((index) => index.count(options))),
+      page: (options) => this.#track(load().then((index) => index.page(options))),
       ready: async () => (await load()).ready(),
-    }
+    })
+  }
+
+  get #reads(): RunningReads | undefined {
+    return this.raw instanceof RemoteTransaction ? this.raw.execution.reads : undefined
+  }
+
+  #track<Result>(read: Promise<Result>): Promise<Result> {
+    return this.#reads?.track(read) ?? read
   }
 
   async get(key: Key, options?: ReadOptions): Promise<Value | undefined> {
     const bytes = await this.raw.get(this.codecs.key.encode(key), options)
+    const checking = bytes && this.codecChecked()
+    if (checking !== undefined) await this.#track(checking)
     return bytes && this.decodeValue(key, bytes)
   }
 
   async getEntry(key: Key, options?: ReadOptions): Promise<KeyspaceEntry<Key, Value> | undefined> {
     const entry = await this.raw.getEntry(this.codecs.key.encode(key), options)
+    const checking = entry && this.codecChecked()
+    if (checking !== undefined) await this.#track(checking)
     return entry && { ...entry, ...this.decodeEntry(entry) }
   }
 
@@ -125,22 +140,31 @@ export class TypedReader<Key, Value>
   }
 
   async *range(options: TypedRange<Key> & ReadOptions = {}): AsyncIterable<TypedEntry<Key, Value>> {
-    for await (const entry of this.raw.range(this.encodeRange(options))) yield this.decodeEntry(entry)
+    for await (const entry of this.raw.range(this.encodeRange(options))) {
+      const checking = this.codecChecked()
+      if (checking !== undefined) await this.#track(checking)
+      yield this.decodeEntry(entry)
+    }
   }
 
   async count(options?: TypedRange<Key> & ReadOptions): Promise<number> {
-    return (await this.loadQueries()).count(this, options)
+    return this.#track(this.loadQueries().then((queries) => queries.count(this, options)))
   }
 
   async page(options?: TypedRange<Key> & ReadOptions & PageCursor): Promise<TypedPage<Key, Value>> {
-    return (await this.loadQueries()).page(this, options)
+    return this.#track(this.loadQueries().then((queries) => queries.page(this, options)))
   }
 
   encodeRange(options: TypedRange<Key> & ReadOptions): RangeOptions {
-    checkNames(options, 'range', this.isStrict)
+    checkNames(options, 'range')
     const bounds = encodedBounds(this.codecs.key, options, toBytes)
     const { prefix: _prefix, gt: _gt, gte: _gte, lt: _lt, lte: _lte, ...rest } = options
     return { ...rest, ...bounds }
+  }
+
+  /** What a call must wait for before it decodes or writes a value, if anything. See `Declaration.checkCodec`. */
+  codecChecked(isWriting = false): Promise<void> | undefined {
+    return this.declaration.checkCodec(this.codecs.value.name, isWriting)
   }
 
   decodeEntry(entry: Entry): TypedEntry<Key, Value> {
@@ -149,7 +173,7 @@ export class TypedReader<Key, Value>
   }
 
   decodeValue(key: Key, bytes: Uint8Array): Value {
-    this.declaration.noteValueCodec(this.codecs.value.name, false)
+    void this.codecChecked()
     try {
       return this.codecs.value.decode(bytes, 0, bytes.length)
     } catch (cause) {
@@ -166,13 +190,13 @@ export class TypedReader<Key, Value>
   }
 }
 
-export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implements ClientKeyspace<Key, Value, string> {
+export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implements TypedKeyspace<Key, Value, string> {
   readonly #remote: Remote
   readonly #keyspace: NamedKeyspace
   readonly #raw: RemoteWriter
 
   constructor(remote: Remote, name: string, options: KeyspaceDefinition<Key, Value, string>) {
-    checkKeyspace(name, options, remote.transport.isStrict)
+    checkKeyspace(name, options)
     const keyspace = { name, keyCodec: options.key.name }
     const raw = new RemoteWriter(remote, { keyspace })
     const known = remote.declarations.get(name)
@@ -189,12 +213,17 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
 
   async put(key: Key, value: Value, options: PutOptions & KeepExpiryOption = {}): Promise<number> {
     const [encodedKey, encoded] = this.#encode(key, value)
-    const keepExpiry = keepsExpiry(options) || undefined
     const { transport, batcher } = this.#remote
-    const ifRevision = checkPut(options, this.isStrict, 'a typed put')
+    const ifRevision = checkPut(options, 'a typed put')
     const { ttl, lease } = options
+    const keepExpiry = options.keepExpiry || undefined
     const keyspace = this.#keyspace
-    if (this.declaration.indexes.size === 0 && (!keepExpiry || transport.takesAllOperations)) {
+    const checking = this.codecChecked(true)
+    if (
+      checking === undefined &&
+      this.declaration.indexes.size === 0 &&
+      (!keepExpiry || transport.takesAllOperations)
+    ) {
       const operation = {
         op: 'put',
         keyspace,
@@ -208,20 +237,27 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       return await batcher.run(operation, options)
     }
     const operation = { ...putOperation(keyspace, encodedKey, encoded), ttl, lease, keepExpiry }
-    return (await this.#writeIndexed(operation, ifRevision, options)).revision
+    return (await this.#writeIndexed(operation, ifRevision, options, checking)).revision
   }
 
   async delete(key: Key, options: DeleteOptions = {}): Promise<boolean> {
     const encoded = this.codecs.key.encode(key)
     if (this.declaration.indexes.size === 0) return this.#raw.delete(encoded, options)
     const operation = deleteOperation(this.#keyspace, encoded)
-    return (await this.#writeIndexed(operation, checkDelete(options, this.isStrict), options)).deleted === 1
+    return (await this.#writeIndexed(operation, checkDelete(options), options)).deleted === 1
   }
 
-  #writeIndexed(operation: Operation, ifRevision: number | undefined, options: WriteOptions): Promise<PackedOutcome> {
+  #writeIndexed(
+    operation: Operation,
+    ifRevision: number | undefined,
+    options: WriteOptions,
+    checking?: Promise<void>,
+  ): Promise<PackedOutcome> {
     const remote = this.#remote
-    const write = async (given: WriteOptions): Promise<PackedOutcome> =>
-      await (await this.loadQueries()).writeOne(remote, operation, ifRevision, given)
+    const write = async (given: WriteOptions): Promise<PackedOutcome> => {
+      if (checking !== undefined) await checking
+      return await (await this.loadQueries()).writeOne(remote, operation, ifRevision, given)
+    }
     const hashes = [hashOf(this.#keyspace, operation.key)]
     return remote.turns.run('indexed', hashes, write, options, remote.transport.timeoutOf(options))
   }
@@ -234,18 +270,23 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     return (await this.loadQueries()).indexesOf(this.declaration).drop(name)
   }
 
-  batch(shared: BatchBuilder = new AtomicBatch(this.#remote)): KeyspaceBatch<Key, Value> {
+  batch(
+    shared: BatchBuilder | OrbitBatch = new AtomicBatch(this.#remote),
+  ): KeyspaceBatch<Key, Value> & Sealed<'writes'> {
     if (!(shared instanceof AtomicBatch))
       throw clientErrors.bad_argument({ name: 'batch', expected: 'one of client.batch()' })
     const view: KeyspaceBatch<Key, Value> = {
-      put: (key, value, options) => shared.putIn(this.#keyspace, ...this.#encode(key, value), options) && view,
+      put: (key, value, options) => {
+        shared.putIn(this.#keyspace, ...this.#encode(key, value), options).waitFor(this.codecChecked(true))
+        return view
+      },
       delete: (key, ignored?: never) => shared.deleteIn(this.#keyspace, this.codecs.key.encode(key), ignored) && view,
       get size() {
         return shared.size
       },
       commit: (options) => shared.commit(options),
     }
-    return view
+    return sealed(view)
   }
 
   async merge(key: Key, change: Change<Value>, options: MergeOptions = {}): Promise<Value | undefined> {
@@ -274,11 +315,11 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       step.length < 32 &&
       transport.takesAllOperations &&
       transport.hasRoom &&
-      isFree
+      isFree &&
+      this.codecChecked(true) === undefined
     ) {
       const { ttl, lease } = options
       if (ttl !== undefined) checkExpiry({ ttl })
-      this.declaration.noteValueCodec(codec.name, true)
       const value = `${codec.name} ${step}`
       const operation = { op: 'increment', keyspace: this.#keyspace, key: merge.bytes, value, ttl, lease } as const
       const sending = { alone: () => this.#merge(merge, options), weight: revisionWeight }
@@ -295,42 +336,50 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   }
 
   watch(options: TypedWatchOptions<Key> = {}): Watch<TypedChange<Key, Value>> {
-    checkNames(options, 'watch', this.isStrict)
+    checkNames(options, 'watch')
     const { key: _key, prefix: _prefix, range: _range, ...rest } = options
-    const raw = { ...rest, ...encodedWatch(this.codecs.key, options, toBytes, this.isStrict) }
+    const raw = { ...rest, ...encodedWatch(this.codecs.key, options, toBytes) }
+    void this.codecChecked()
     return watchChanges(this.#remote.transport, raw, this.#keyspace, (change) => {
       const key = this.decodeKey(change.key)
       return change.kind === 'put' ? { ...change, key, value: this.decodeValue(key, change.value) } : { ...change, key }
     })
   }
 
-  at(snapshot: Snapshot): TypedReader<Key, Value> {
+  at(snapshot: Snapshot | OrbitSnapshot): TypedReader<Key, Value> {
     if (!(snapshot instanceof RemoteSnapshot))
       throw clientErrors.bad_argument({ name: 'snapshot', expected: 'one of client.snapshot()' })
     return new TypedReader(this.declaration, this.codecs, snapshot.in(this.#keyspace))
   }
 
-  in(tx: Transaction): KeyspaceTransaction<Key, Value> & TypedReader<Key, Value> {
+  in(tx: Transaction | OrbitTransaction): KeyspaceTransaction<Key, Value, string> & TypedReader<Key, Value> {
     if (!(tx instanceof RemoteTransaction))
       throw clientErrors.bad_argument({ name: 'tx', expected: 'that of client.transact()' })
     const raw = tx.in(this.#keyspace)
     const writes: Pick<KeyspaceTransaction<Key, Value>, 'put' | 'delete'> = {
-      put: (key, value, options) => raw.put(...this.#encode(key, value), options),
+      put: (key, value, options) => {
+        raw.put(...this.#encode(key, value), options)
+        const checking = this.codecChecked(true)
+        if (checking !== undefined) raw.execution.checks.add(checking)
+      },
       delete: (key, ignored?: never) => raw.delete(this.codecs.key.encode(key), ignored),
     }
     return Object.assign(new TypedReader(this.declaration, this.codecs, raw), writes)
   }
 
   #mergeOf(key: Key, change: Change<Value>, options: MergeOptions): QueuedMerge {
+    checkOptions(options)
     checkInteger('lease', options.lease, 0)
     refuseOption(options, 'idempotencyKey', 'each attempt of a merge is a different write')
-    checkNames(options, 'merge', this.isStrict)
+    checkNames(options, 'merge')
     const bytes = bytesFrom(toBytes(this.codecs.key.encode(key), 'key'))
     this.#remote.transport.requireUpgraded('a typed keyspace')
     return { handle: this, key, bytes, change, options } as QueuedMerge
   }
 
   async #merge(merge: QueuedMerge, options: MergeOptions): Promise<Merged> {
+    const checking = this.codecChecked(true)
+    if (checking !== undefined) await checking
     return await (await this.loadQueries()).merge(merge, options)
   }
 
@@ -339,8 +388,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   }
 
   encodeValue(key: Key, value: Value): Bytes {
-    this.declaration.noteValueCodec(this.codecs.value.name, true)
-    return encodedValue(this.name, this.codecs.value, key, value, this.isStrict)
+    return encodedValue(this.name, this.codecs.value, key, value)
   }
 
   validated(key: Key, value: Value): Value {

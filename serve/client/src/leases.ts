@@ -10,7 +10,7 @@ import type { ApiCall, CallOptions, Leases } from './types.ts'
 
 export function remoteLeases(transport: Transport): Leases {
   function call<Reply>(request: ApiCall, options: CallOptions | undefined): Promise<Reply> {
-    checkNames(options, 'a call of leases', transport.isStrict)
+    checkNames(options, 'a call of leases')
     return transport.call(request, options)
   }
   return {

@@ -15,11 +15,14 @@ export const discoveryIntervalMs: number = 10 * second
  * Extra time for which the server remembers a write for deduplication, in case a retry is delayed past its deadline.
  */
 export const receiptMarginMs: number = 10 * second
+/** A transaction's default limit. Its first attempts back off, so that the later ones meet few rivals. */
+export const attemptsDefault = 100
+export const patientAttempts = 10
 export const backoffMsMin = 5
 export const backoffMsMax = 500
 export const patientBackoffMsMax = 5000
 export const ttlMsMax: number = 100 * 365 * 86_400_000
-/** No call waits for the comparison of codecs, but `close` does. */
+/** The first use of a value codec waits at most this long for its comparison with the stored one. */
 export const describeMsMax = 1000
 
 // ---- Shared requests

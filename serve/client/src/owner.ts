@@ -20,9 +20,10 @@ export interface OwnerConnection {
   close(): void
 }
 
-export function platformOf(directory: string): Platform {
+/** `onAbsent` is called when a connection to the owner fails. */
+export function platformOf(directory: string, onAbsent?: () => void): Platform {
   const folder = socketFolderOf(directory)
-  const dialer = { createConnection: () => connectLocally(folder) }
+  const dialer = { createConnection: () => connectLocally(folder).once('error', () => onAbsent?.()) }
   return { http: (options) => nodeHttp(options, dialer), openSocket: (...given) => openNodeSocket(...given, dialer) }
 }
 

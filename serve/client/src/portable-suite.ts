@@ -5,6 +5,7 @@
 
 import { MiB } from '@orbitkv/base'
 import { jsonOf, tuple, u64, utf8 } from '@orbitkv/codecs'
+import { deleteRecord } from '@orbitkv/store/typed-rules'
 import type { Client } from './types.ts'
 
 export const scenarios: Record<string, (db: Client) => Promise<void>> = {
@@ -64,7 +65,7 @@ export const scenarios: Record<string, (db: Client) => Promise<void>> = {
     await rejects(db.keyspace('users', { key: u64, value: utf8 }).range()[Symbol.asyncIterator]().next(), {
       code: 'store.keyspace_codec',
     })
-    await rejects(db.keyspace('users', { key: utf8, value: u64 }).get('a'), { code: 'store.bad_record' })
+    await rejects(db.keyspace('users', { key: utf8, value: u64 }).get('a'), { code: 'store.value_codec' })
     equal(
       (await collect(scores.range({ prefix: ['a'], reverse: true, limit: 2 }))).map(({ key }) => key[1]),
       [10, 9],
@@ -104,7 +105,7 @@ export const scenarios: Record<string, (db: Client) => Promise<void>> = {
     equal([new Set(sums).size, await one.get('kept'), await one.increment('freed', 5, { lease: 0 })], [20, 20, 5])
     await db.leases.revoke(lease)
     equal(await one.getMany(['kept', 'freed']), [undefined, 5])
-    await one.merge('freed', () => undefined)
+    await one.merge('freed', () => deleteRecord)
     equal(await one.has('freed'), false)
   },
 

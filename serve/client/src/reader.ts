@@ -56,7 +56,8 @@ export abstract class Reads<Key, Value, Range, Found> {
 
   async getMany(keys: readonly Key[], options?: ReadOptions): Promise<(Value | undefined)[]> {
     if (!Array.isArray(keys)) throw clientErrors.bad_argument({ name: 'keys', expected: 'an array' })
-    return Promise.all(keys.map((key) => this.get(key, options)))
+    checkNames(options, 'get')
+    return Promise.all(Array.from(keys, (key) => this.get(key, options)))
   }
 
   readonly getAsync: Reads<Key, Value, Range, Found>['get'] = (key, options) => this.get(key, options)
@@ -104,7 +105,7 @@ export class RemoteReader extends BaseReader {
   override get(key: Bytes, options?: ReadOptions): Promise<ReadBytes | undefined> {
     if (this.#assertOpen !== undefined) return super.get(key, options)
     try {
-      checkNames(options, 'get', this.remote.transport.isStrict)
+      checkNames(options, 'get')
     } catch (error) {
       return Promise.reject(error)
     }
@@ -114,7 +115,7 @@ export class RemoteReader extends BaseReader {
 
   async getEntry(given: Bytes, options?: ReadOptions, keysOnly?: true): Promise<Entry<ReadBytes> | undefined> {
     this.#assertOpen?.()
-    checkNames(options, 'get', this.remote.transport.isStrict)
+    checkNames(options, 'get')
     const key = new Uint8Array(toBytes(given, 'key'))
     const { keyspace, snapshot } = this.scope
     const decode = (entry: PackedEntry | undefined): Entry<ReadBytes> | undefined => entryOf(key, entry)
@@ -131,6 +132,7 @@ export class RemoteReader extends BaseReader {
 
   async *range(options: RangeOptions = {}): AsyncIterable<Entry<ReadBytes>> {
     const { remote, scope } = this
+    checkNames(options, 'range')
     if (options.limit !== 0) this.#assertOpen?.()
     // The snapshot may be closed before the code has loaded, and the range then still reads its first page.
     let pages = 0
@@ -141,6 +143,7 @@ export class RemoteReader extends BaseReader {
 }
 
 export class RemoteSnapshot extends RemoteReader implements Snapshot {
+  declare readonly '~sealed': 'snapshot'
   declare readonly token: string
   declare readonly isWhole: boolean | undefined
   #isClosed = false
@@ -183,7 +186,7 @@ export function readPage<Result>(
 ): Promise<Result> {
   const { prefix, gt, gte, lt, lte, reverse, limit = 100, keysOnly, cursor } = options
   if (keyspace !== undefined) transport.requireUpgraded('a typed keyspace')
-  checkNames(options, 'range', transport.isStrict)
+  checkNames(options, 'range')
   const index = keyspace?.index
   const scan = { prefix, gt, gte, lt, lte, reverse, limit, cursor, index }
   const operation = { op: 'scan', key: '', keyspace, keysOnly, takesSnapshot, scan } as const

@@ -1,7 +1,6 @@
 /** Snapshots of several shards, and the transactions that only read. It listens to the warnings of its own process. */
 
 import assert from 'node:assert/strict'
-import { once } from 'node:events'
 import { type TestContext, test } from 'node:test'
 import { collect, openShards, serve, textOf } from '@orbitkv/http/suite'
 import { routingErrors } from '@orbitkv/routing'
@@ -50,15 +49,13 @@ testBoth('beside batches, a snapshot is whole, and a watch from its token starts
   }
 })
 
-test('a snapshot that is not whole says so over HTTP, in a member and in a warning, and can be read', async (t) => {
+test('a snapshot that is not whole says so over HTTP, and the client refuses it', async (t) => {
   const { db, router, server } = await start(t)
   const wholeOf = async (query: string) => (await server.send(`GET /v1/snapshot${query}`)).json.whole
   assert.deepEqual(await Promise.all(['', '?prefix=n', '?gte=n'].map(wholeOf)), [true, true, undefined])
   router.clusterVersion = 6
   assert.equal(await wholeOf(''), false)
-  const [snapshot, [warning]] = await Promise.all([db.snapshot(), once(process, 'warning')])
-  assert.deepEqual([snapshot.isWhole, warning.code], [false, 'ORBIT_SNAPSHOT_NOT_WHOLE'])
-  assert.deepEqual(await valuesOf(snapshot), [1, 1])
+  await assert.rejects(db.snapshot(), { code: 'store.snapshot_not_whole' })
 })
 
 test('a report that conflicts every time finishes in its second attempt, and only that takes a whole snapshot', async (t) => {
@@ -116,6 +113,7 @@ test('if a search for a whole snapshot fails, the client asks up to five times',
     if (Object(request).kind === 'snapshot' && failuresLeft-- > 0) throw routingErrors.unavailable({ shard })
     return call(shard, service, request, options)
   }
-  assert.deepEqual([(await db.snapshot()).isWhole, failuresLeft], [false, 2])
+  await assert.rejects(db.snapshot(), { code: 'store.snapshot_not_whole' })
+  assert.equal(failuresLeft, 2)
   assert.equal((await db.snapshot()).isWhole, true)
 })

@@ -5,9 +5,9 @@
  * After a run that only read has conflicted, the next reads one state of all shards, and needs no commit unless it writes.
  */
 
-import { hasCode, warnOnce } from '@orbitkv/base'
+import { hasCode } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
-import { argumentErrors } from '@orbitkv/store/typed-rules'
+import { argumentErrors, RunningReads } from '@orbitkv/store/typed-rules'
 import type { PackedScan } from '@orbitkv/wire'
 import { type Condition, queueOf, writeAtomically } from './atomic-write.ts'
 import {
@@ -25,6 +25,7 @@ import {
   toLatin1,
 } from './encoding.ts'
 import { clientErrors, ServerError } from './errors.ts'
+import { attemptsDefault, patientAttempts } from './limits.ts'
 import { BaseReader, entryOf, type Remote } from './reader.ts'
 import { backoffMs } from './retry.ts'
 import { ShardSnapshots } from './shard-snapshots.ts'
@@ -41,13 +42,13 @@ import type {
 
 export async function transact<Result>(
   remote: Remote,
-  run: (tx: Transaction) => Result | PromiseLike<Result>,
+  run: (tx: RemoteTransaction) => Result | PromiseLike<Result>,
   options: TransactOptions,
 ): Promise<Result> {
-  const { attempts = 10, ack, timeout, signal } = options
+  checkNames(options, 'transact')
+  const { attempts = attemptsDefault, ack, timeout, signal } = options
   checkInteger('attempts', attempts, 1, 1000)
   if (typeof run !== 'function') throw clientErrors.bad_argument({ name: 'a transaction', expected: 'a function' })
-  checkNames(options, 'transact', remote.transport.isStrict)
   const { retries, transport } = remote
   const call = { ack, timeout, signal }
   let deadlineMs: number | undefined
@@ -59,6 +60,8 @@ export async function transact<Result>(
       let result: Result | undefined
       try {
         result = await run(tx.in(undefined))
+        await tx.reads.end(() => clock.sleep(0))
+        if (tx.checks.size > 0) await Promise.all(tx.checks)
       } catch (error) {
         // A read may have built its index after the snapshot was taken.
         if (attempt < attempts && hasCode(error, 'store.index_not_then')) continue
@@ -75,7 +78,8 @@ export async function transact<Result>(
       const isQueued = await retries.enter(call, queueOf(conflict))
       // The queue of another client can win many times in a row, so the default limit becomes one of time.
       if (isQueued && options.attempts === undefined) deadlineMs ??= clock.monotonic() + transport.timeoutOf(options)
-      if (attempt > 1 || !isQueued) await clock.sleep(backoffMs(attempt))
+      // A transaction that has lost often retries sooner than its younger rivals, so that it cannot starve.
+      if (attempt > 1 || !isQueued) await clock.sleep(backoffMs(attempt < patientAttempts ? attempt : 2))
     }
   } finally {
     retries.leave(call)
@@ -97,6 +101,9 @@ export class Execution {
   declare readonly options: TransactOptions
   declare readonly snapshots: ShardSnapshots
   declare readonly isReadOnly: boolean
+  readonly reads: RunningReads = new RunningReads()
+  /** The running comparisons of the codecs that it has written with. */
+  readonly checks: Set<Promise<void>> = new Set()
   isEnded = false
   declare readonly remote: Remote
   /** The reads and writes in the raw keys, and in each keyspace and index. */
@@ -150,9 +157,9 @@ export class Execution {
 
 /** Tracks the reads and buffers the writes of one `Execution` in one keyspace: the raw keys or a typed keyspace. */
 export class RemoteTransaction extends BaseReader implements Transaction {
+  declare readonly '~sealed': 'transaction'
   declare readonly execution: Execution
   declare readonly keyspace: NamedKeyspace | undefined
-  declare readonly isStrict: boolean
   readonly writes: Map<string, Operation> = new Map()
   /** The key of each write, in the order of the calls. */
   readonly written: string[] = []
@@ -166,7 +173,6 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     super()
     this.execution = execution
     this.keyspace = keyspace
-    this.isStrict = execution.remote.transport.isStrict
   }
 
   in(keyspace: NamedKeyspace): RemoteTransaction {
@@ -175,26 +181,28 @@ export class RemoteTransaction extends BaseReader implements Transaction {
 
   put(key: Bytes, value: Bytes, options?: ExpiryOptions): void {
     this.#assertOpen()
-    this.#write(nameOf(key), putOperation(this.keyspace, key, value, options, this.isStrict))
+    this.#write(nameOf(key), putOperation(this.keyspace, key, value, options))
   }
 
   delete(key: Bytes, ignored?: never): void {
     this.#assertOpen()
-    this.#write(nameOf(key), deleteOperation(this.keyspace, key, ignored, this.isStrict))
+    this.#write(nameOf(key), deleteOperation(this.keyspace, key, ignored))
   }
 
   #write(name: string, operation: Operation): void {
-    if (this.execution.isReadOnly) {
-      if (this.isStrict) throw argumentErrors.transaction_read_only()
-      warnOnce('ORBIT_UNKNOWN_OPTION', 'a transaction that writes ignores the option "readOnly"')
-    }
+    if (this.execution.isReadOnly) throw argumentErrors.transaction_read_only()
+    this.execution.reads.noteWrite()
     this.writes.set(name, after(this.writes.get(name), operation))
     this.written.push(name)
   }
 
-  async getEntry(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined> {
+  getEntry(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined> {
+    return this.execution.reads.track(this.#getEntry(key, options))
+  }
+
+  async #getEntry(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined> {
     this.#assertOpen()
-    checkNames(options, 'get', this.isStrict)
+    checkNames(options, 'get')
     const name = nameOf(key)
     if (this.writes.has(name)) return this.ownEntry(name)
     const { remote, snapshots } = this.execution
@@ -214,7 +222,11 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     }
   }
 
-  async *range(options: RangeOptions = {}): AsyncIterable<Entry<ReadBytes>> {
+  range(options: RangeOptions = {}): AsyncIterable<Entry<ReadBytes>> {
+    return this.execution.reads.trackSteps(this.#range(options))
+  }
+
+  async *#range(options: RangeOptions): AsyncIterable<Entry<ReadBytes>> {
     this.#assertOpen()
     yield* (await this.execution.remote.transport.loadQueries()).rangeIn(this, options)
   }

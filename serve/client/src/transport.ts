@@ -64,7 +64,6 @@ export class Transport implements Api {
   takesAllOperations = false
   /** The calls in progress. */
   callCount = 0
-  declare readonly isStrict: boolean
   readonly #options: ConnectOptions
   readonly #credentials: Credentials
   readonly #attemptMs: number
@@ -88,9 +87,8 @@ export class Transport implements Api {
     checkInteger('connections', options.connections, 1)
     checkChoice('transport', options.transport, ['websocket', 'http'])
     checkChoice('reconnect', options.reconnect, ['always'])
-    checkChoice('strict', options.strict, [true, false])
-    this.isStrict = options.strict === true
-    checkNames(options, 'connect', this.isStrict)
+    checkChoice('strict', options.strict, [true])
+    checkNames(options, 'connect')
     const urls = parseUrls(texts)
     this.retriesWrites = options.retryWrites !== false
     // A path means a proxy, and the nodes' own addresses would bypass it.

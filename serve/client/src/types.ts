@@ -4,7 +4,8 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
-import type { KeyspaceOptions, TypedKeyspace } from './keyspace-types.ts'
+import type { KeyspaceDefinition, PartialDefinition } from '@orbitkv/store/typed-rules'
+import type { TypedKeyspace } from './keyspace-types.ts'
 import type { ReadBytes } from './read-bytes.ts'
 
 export type { ReadBytes }
@@ -33,11 +34,8 @@ export type SharedTlsOptions = {
 }
 
 export interface ConnectOptions {
-  /**
-   * Makes probable mistakes errors, such as an unknown option, an undefined prefix or a merge that returns nothing, and reads
-   * each range at one revision of each shard (docs/strict.md). Default: false.
-   */
-  readonly strict?: boolean
+  /** Has no effect, because every client is strict. */
+  readonly strict?: true
   /** The user to log in as. By default, the username and password come from the first URL. */
   readonly username?: string
   readonly password?: string
@@ -211,7 +209,7 @@ export interface Transaction extends Reader {
 export interface TransactOptions extends Omit<WriteOptions, 'idempotencyKey'> {
   /** The maximum number of times to run the function. Default: 10, or until `timeout` once it has had to queue. */
   readonly attempts?: number
-  /** Starts on a snapshot of all shards, so that the reads need no validation. A strict client refuses writes. */
+  /** Starts on a snapshot of all shards, so that the reads need no validation. Writes are refused. */
   readonly readOnly?: boolean
 }
 
@@ -358,13 +356,16 @@ export interface Client extends Reader, AsyncDisposable {
    * for await (const change of client.watch({ prefix: 'seat:' })) console.log(change.kind, change.key)
    */
   watch(options?: WatchOptions): Watch<WatchChange<ReadBytes>>
-  /**
-   * Opens a typed keyspace. It is the same keyspace that the embedded store has under this name. For the types of
-   * indexes, pass the client to `asDatabase`.
-   */
-  keyspace<Key, Value>(name: string, options: KeyspaceOptions<Key, Value>): TypedKeyspace<Key, Value>
-  /** Whether the client was made with `strict`. */
-  readonly isStrict?: boolean
+  /** Opens a typed keyspace, and declares its indexes. It is the same keyspace that the embedded store has under this name. */
+  keyspace<Key, Value, IndexName extends string = never>(
+    name: string,
+    options: KeyspaceDefinition<Key, Value, IndexName>,
+  ): TypedKeyspace<Key, Value, IndexName>
+  /** Opens a keyspace whose codecs default to `utf8` and `structured()`. The first type argument is that of the values. */
+  keyspace<Value = unknown, Key = string, IndexName extends string = string>(
+    name: string,
+    options?: PartialDefinition<Value, Key, IndexName>,
+  ): TypedKeyspace<Key, Value, IndexName>
   readonly leases: Leases
   readonly tokens: Tokens
   /** An opaque token that covers this client's reads and writes so far. See `ReadOptions.session`. */

@@ -13,8 +13,8 @@ export function watchChanges<Change>(
 ): Watch<Change> {
   const { key, prefix, range, from } = options
   refuseOption(options, 'previous', 'the HTTP API does not send previous values')
-  checkNames(options, 'watch', api.isStrict)
-  checkNames(range, 'the range of a watch', api.isStrict)
+  checkNames(options, 'watch')
+  checkNames(range, 'the range of a watch')
   if (from !== undefined && (typeof from !== 'string' || !/^[!-~]+$/.test(from))) {
     throw clientErrors.bad_argument({ name: 'from', expected: 'the resumeFrom of a watch or the token of a snapshot' })
   }

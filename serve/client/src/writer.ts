@@ -9,7 +9,7 @@ export class RemoteWriter extends RemoteReader {
   /** This method is not `async`, because the extra promises would account for much of its cost. */
   put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<number> {
     try {
-      const ifRevision = checkPut(options, this.remote.transport.isStrict, this.scope.keyspace && 'a typed put')
+      const ifRevision = checkPut(options, this.scope.keyspace && 'a typed put')
       const { ttl, lease } = options
       const { keyspace } = this.scope
       return this.remote.batcher.run({ op: 'put', key, value, keyspace, ttl, lease, ifRevision }, options)
@@ -19,27 +19,23 @@ export class RemoteWriter extends RemoteReader {
   }
 
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<boolean> {
-    const ifRevision = checkDelete(options, this.remote.transport.isStrict)
+    const ifRevision = checkDelete(options)
     return this.remote.batcher.run({ op: 'delete', key, keyspace: this.scope.keyspace, ifRevision }, options)
   }
 }
 
 /** Checks the options, and returns the revision that they require. */
-export function checkPut(
-  options: PutOptions,
-  isStrict: boolean,
-  call: 'put' | 'a typed put' = 'put',
-): number | undefined {
+export function checkPut(options: PutOptions, call: 'put' | 'a typed put' = 'put'): number | undefined {
   const { ifAbsent = false, ifRevision = ifAbsent ? 0 : undefined } = options
   if (ifAbsent && ifRevision !== 0) throw clientErrors.bad_argument({ name: 'ifRevision', expected: '0 with ifAbsent' })
-  checkNames(options, call, isStrict)
+  checkNames(options, call)
   checkExpiry(options)
   checkInteger('ifRevision', ifRevision, 0)
   return ifRevision
 }
 
-export function checkDelete(options: DeleteOptions, isStrict: boolean): number | undefined {
-  checkNames(options, 'delete', isStrict)
+export function checkDelete(options: DeleteOptions): number | undefined {
+  checkNames(options, 'delete')
   checkInteger('ifRevision', options.ifRevision, 0)
   return options.ifRevision
 }

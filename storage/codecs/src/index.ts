@@ -2,9 +2,9 @@
 
 export { type Codec, isBuiltIn } from './codec.ts'
 export { codecErrors } from './errors.ts'
-export { encodeExactly, isRestored } from './exact.ts'
+export { encodeExactly } from './exact.ts'
 export { isolated } from './isolated.ts'
 export { float64, i32, u32, u64, u64Big } from './numbers.ts'
 export { structured } from './structured.ts'
-export { bytes, type Json, json, jsonOf, type MessagePack, msgpack, refusingBuffers, utf8 } from './text.ts'
+export { bytes, type Json, json, jsonOf, type MessagePack, msgpack, utf8 } from './text.ts'
 export { decodeTuple, encodeTuple, type TupleElement, tuple, tuplesEnd } from './tuple.ts'

@@ -7,7 +7,7 @@
 
 import { fromLatin1, toBase64 } from '@orbitkv/bytes/portable'
 import { type Codec, cannotDecode, cannotEncode, exact } from './codec.ts'
-import { hasOwnClass, isPlain, noteBuffer, refusesLosses, textAt, typeOf } from './text.ts'
+import { hasOwnClass, isBuffer, textAt, typeOf } from './text.ts'
 
 const name = 'structured'
 const marker = '!'
@@ -16,7 +16,7 @@ const depthMax = 256
 const expected = 'plain objects, arrays, primitive values, Dates, Maps, Sets and Uint8Arrays'
 
 /**
- * A codec for values that may contain Dates, Maps, Sets, Uint8Arrays, bigints and undefined, such as `structured<User>()`.
+ * A codec for values that may contain Dates, Maps, Sets, Uint8Arrays, Buffers, bigints and undefined, such as `structured<User>()`.
  * It refuses what it cannot restore, such as an instance of a class. The type is not checked at run time.
  */
 export function structured<Value>(): Codec<Value> {
@@ -35,9 +35,7 @@ function encode(whole: unknown): string {
     if (Number.isFinite(value)) return value
     if (depth > depthMax) throw cannotEncode(name, `at most ${depthMax} levels of nesting, without cycles`, value)
     const type = typeOf(value)
-    // Only a strict write refuses a subclass of a built-in type.
-    if (type === 'Object' ? !isPlain(value as object) : refusesLosses && hasOwnClass(Object(value)))
-      throw cannotEncode(name, expected, value)
+    if (hasOwnClass(Object(value))) throw cannotEncode(name, expected, value)
     if (type !== 'Object') return tag(type, partsOf(type, value), depth)
     return replaceValues({ ...(value as object) }, (part) => pack(part, depth + 1))
   }
@@ -50,8 +48,7 @@ function partsOf(type: string, value: unknown): readonly unknown[] {
   if (type === 'Array' || type === 'Set' || type === 'Map') return [...(value as Iterable<unknown>)]
   if (type === 'Number' || type === 'BigInt') return [String(value)]
   if (type === 'Date') return [Number(value)]
-  noteBuffer(value)
-  if (type === 'Uint8Array') return [toBase64(value as Uint8Array)]
+  if (type === 'Uint8Array') return [toBase64(value as Uint8Array), ...(isBuffer(value) ? ['Buffer'] : [])]
   if (type === 'Undefined') return []
   throw cannotEncode(name, expected, value)
 }
@@ -76,7 +73,11 @@ function unpack(packed: unknown): unknown {
   if (type === 'Number') return Number(parts[0])
   if (type === 'BigInt') return BigInt(parts[0])
   if (type === 'Date') return new Date(parts[0])
-  if (type === 'Uint8Array') return fromLatin1(atob(parts[0]))
+  if (type === 'Uint8Array') {
+    const bytes = fromLatin1(atob(parts[0]))
+    // A browser has no Buffer, and gets the plain bytes.
+    return (parts[1] === 'Buffer' && globalThis.Buffer?.from(bytes.buffer)) || bytes
+  }
   if (type === 'Undefined') return undefined
   throw new TypeError('unknown type')
 }

@@ -1,8 +1,8 @@
 /** Codecs for strings, raw bytes, JSON, and MessagePack through a library that the caller supplies. */
 
-import { isBytes, warnOnce } from '@orbitkv/base'
+import { isBytes } from '@orbitkv/base'
 import { decodeText, prefixEnd } from '@orbitkv/bytes/portable'
-import { type Codec, cannotDecode, cannotEncode, exact, exactEncoders } from './codec.ts'
+import { type Codec, cannotDecode, cannotEncode, exact } from './codec.ts'
 
 /** Strings, encoded as UTF-8. Keys sort by code point. */
 export const utf8: Codec<string> = /* @__PURE__ */ exact({
@@ -31,8 +31,8 @@ export const bytes: Codec<Uint8Array> = /* @__PURE__ */ exact({
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json | undefined }
 
 /**
- * A JSON codec for a given type, such as `jsonOf<User>()`. The type is not checked at run time. It warns of a value that
- * JSON would change, such as a Date, a Map or a Set, and a strict store refuses it; `structured` keeps those.
+ * A JSON codec for a given type, such as `jsonOf<User>()`. The type is not checked at run time. It refuses a value that
+ * JSON would change, such as a Date, a Map or a Set; `structured` keeps those.
  */
 export function jsonOf<Value>(): Codec<Value> {
   return exact<Value>({ name: 'json', encode: encodeJson, decode: decodeJson })
@@ -46,7 +46,7 @@ function encodeJson(value: unknown): string {
     throw cannotEncode('json', 'a JSON-serializable value', value, cause)
   }
   if (text === undefined) throw cannotEncode('json', 'a JSON-serializable value', value)
-  if (mayBeLost(value)) findLosses(value)
+  if (mayBeLost(value)) refuseLosses(value)
   return text
 }
 
@@ -59,84 +59,41 @@ function decodeJson<Value>(source: Uint8Array, offset: number, length: number): 
   }
 }
 
-/** Whether `json` and `structured` refuse every value that they would change. */
-export let refusesLosses = false
-
-/** Encodes a value. Meanwhile `json` and `structured` refuse what they would change, also if another codec calls them. */
-export function refusingLosses<Value>(codec: Codec<Value>, value: Value): Uint8Array | string {
-  const before = refusesLosses
-  refusesLosses = true
-  try {
-    return codec.encode(value)
-  } finally {
-    refusesLosses = before
-  }
-}
-
-/** Most members are strings and finite numbers, which this test spares a call of `findLosses`. */
+/** Most members are strings and finite numbers, which this test spares a call of `refuseLosses`. */
 function mayBeLost(value: unknown): boolean {
   return typeof value !== 'string' && typeof value !== 'boolean' && value !== null && !Number.isFinite(value)
 }
 
 /** Visits only what `JSON.stringify` has visited, so it meets no cycle. */
-function findLosses(value: unknown): void {
-  if (typeof value !== 'object' || value === null) {
-    if (typeof value === 'number' || value === undefined) noteLoss(String(value), value === undefined)
-    else noteLoss(`a ${typeof value}`, true)
-    return
-  }
+function refuseLosses(value: unknown): void {
+  if (typeof value !== 'object' || value === null)
+    throw lossOf(typeof value === 'number' || value === undefined ? String(value) : `a ${typeof value}`)
   const isArray = Array.isArray(value)
   if (value.constructor !== (isArray ? Array : Object)) {
-    if (!isArray && typeOf(value) !== 'Object') {
-      noteLoss(`a ${typeOf(value)}`)
-      return
-    }
-    if (hasOwnClass(value)) noteLoss('an instance of a class', true)
+    if (!isArray && typeOf(value) !== 'Object') throw lossOf(`a ${typeOf(value)}`)
+    if (hasOwnClass(value)) throw lossOf('an instance of a class')
   }
-  if ('toJSON' in value && typeof value.toJSON === 'function') noteLoss('an object with toJSON', true)
-  else if (isArray) {
-    for (const item of value) if (mayBeLost(item)) findLosses(item)
+  if ('toJSON' in value && typeof value.toJSON === 'function') throw lossOf('an object with toJSON')
+  if (isArray) {
+    for (const item of value) if (mayBeLost(item)) refuseLosses(item)
   } else {
     for (const name in value) {
       // biome-ignore lint/suspicious/noPrototypeBuiltins: V8 removes this test from a for-in loop, but not Object.hasOwn
       if (!Object.prototype.hasOwnProperty.call(value, name)) continue
       const member: unknown = value[name as keyof object]
       // A member that is left out reads as undefined again.
-      if (mayBeLost(member) && member !== undefined) findLosses(member)
+      if (mayBeLost(member) && member !== undefined) refuseLosses(member)
     }
   }
 }
 
-/** A loss that programs often intend gets no warning. */
-function noteLoss(what: string, mayBeIntended = false): void {
-  if (mayBeIntended && !refusesLosses) return
-  const problem = `the codec json does not keep ${what}; convert it, or use the codec structured()`
-  if (refusesLosses) throw new TypeError(problem)
-  warnOnce('ORBIT_LOSSY_CODEC', problem)
+function lossOf(what: string): Error {
+  return new TypeError(`the codec json does not keep ${what}; convert it, or use the codec structured()`)
 }
 
-let refusesBuffers = false
-
-/** Returns a `structured` that refuses Buffers, or any other codec as it is. */
-export function refusingBuffers<Value>(codec: Codec<Value>): Codec<Value> {
-  if (codec?.name !== 'structured' || !exactEncoders.has(codec.encode)) return codec
-  function encode(value: Value): Uint8Array | string {
-    refusesBuffers = true
-    try {
-      return codec.encode(value)
-    } finally {
-      refusesBuffers = false
-    }
-  }
-  return exact({ ...codec, encode })
-}
-
-/** Reports a Buffer that is going to be read as a plain Uint8Array, whose `toString('hex')` differs. */
-export function noteBuffer(value: unknown): void {
-  if (!globalThis.Buffer?.isBuffer(value)) return
-  const problem = 'the codec does not keep a Buffer; convert it with new Uint8Array(buffer)'
-  if (refusesBuffers) throw new TypeError(problem)
-  warnOnce('ORBIT_LOSSY_CODEC', problem)
+/** Whether a value is a Node Buffer, whose methods differ from those of a plain Uint8Array. */
+export function isBuffer(value: unknown): boolean {
+  return globalThis.Buffer?.isBuffer(value) === true
 }
 
 /** Whether an object has no class, in any realm. */

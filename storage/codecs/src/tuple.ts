@@ -33,6 +33,8 @@ let targetEnd = 0
 
 /** Encodes a tuple as bytes that preserve its order. */
 export function encodeTuple(elements: readonly TupleElement[]): Uint8Array {
+  // A text is iterable too, and would become a tuple of its characters.
+  if (!Array.isArray(elements)) throw cannotEncode('tuple', 'an array', elements)
   targetEnd = 0
   for (const element of elements) writeElement(element, 1)
   return target.slice(0, targetEnd)

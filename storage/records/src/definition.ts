@@ -7,7 +7,6 @@ import { Field, U16Field, U32Field, U48Field, U53Field } from './fields.ts'
 export const cacheLineBytes = 64
 const recordBytesMax = 16_384
 const keyBytesMax = 1024
-const givenOptions = new WeakMap<object, object>()
 
 export type Fields = Readonly<Record<string, Field>>
 export type FieldName<F extends Fields> = keyof F & string
@@ -51,6 +50,7 @@ export function defineTable<F extends Fields, const Key extends FieldName<F>, In
 ): TableDefinition<F, Key, Index> {
   const problem = problemOf(name, options as TableOptions<Fields, string, string>)
   if (problem !== undefined) throw recordsErrors.bad_definition({ table: String(name), problem })
+  checkOptionsOf(name, options as TableOptions<Fields, string, string>)
   let offset = 0
   const placed = Object.entries(options.fields).map(([fieldName, field]) => {
     const copy: Field = Object.assign(Object.create(Object.getPrototypeOf(field)), field, { offset })
@@ -64,16 +64,13 @@ export function defineTable<F extends Fields, const Key extends FieldName<F>, In
     indexes: (options.indexes ?? {}) as TableDefinition<F, Key, Index>['indexes'],
     recordBytes: Math.ceil(offset / cacheLineBytes) * cacheLineBytes,
   }
-  givenOptions.set(definition, options)
   return definition
 }
 
-/** Checks the names of a table's options. That waits until the table is opened, because only its store can be strict. */
-export function checkOptionsOf(definition: TableDefinition, isStrict: boolean | undefined): void {
-  const { name, indexes } = definition
-  checkOptionNames(givenOptions.get(definition), ['fields', 'key', 'indexes'], `the table ${name}`, isStrict)
-  for (const [index, options] of Object.entries(indexes))
-    checkOptionNames(options, ['on', 'unique', 'ordered', 'where', 'sum'], `the index ${index} of ${name}`, isStrict)
+function checkOptionsOf(name: string, table: TableOptions<Fields, string, string>): void {
+  checkOptionNames(table, ['fields', 'key', 'indexes'], `the table ${name}`)
+  for (const [index, options] of Object.entries(table.indexes ?? {}))
+    checkOptionNames(options, ['on', 'unique', 'ordered', 'where', 'sum'], `the index ${index} of ${name}`)
 }
 
 function problemOf(name: string, options: TableOptions<Fields, string, string>): string | undefined {

@@ -15,7 +15,7 @@ export const recordsErrors = defineErrors('records', {
   bad_query: { retry: 'no', text: 'invalid query on table {table}: {problem}' },
   duplicate: { retry: 'no', text: 'table {table} already has a record with the same {fields}' },
   not_found: { retry: 'no', text: 'table {table} has no record with this key' },
-  stale_view: { retry: 'no', text: 'this record of table {table} has been deleted; copy records that you keep' },
+  stale_view: { retry: 'no', text: 'this record of table {table} has been deleted; use get for records that you keep' },
   overflow: { retry: 'no', text: 'the sum of {table}.{field} would exceed 2^53 - 1' },
   table_full: { retry: 'later', text: 'table {table} has reached its limit of {max} records' },
   bad_transaction: { retry: 'no', text: 'invalid use of a transaction: {problem}' },

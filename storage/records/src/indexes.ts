@@ -8,7 +8,6 @@ import { grown } from '@orbitkv/bytes'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import { cursorOf, type IndexDefinition, type TableDefinition } from './definition.ts'
 import type { Field } from './fields.ts'
-import type { HashTable } from './hash-table.ts'
 import { IntegerList } from './integer-list.ts'
 import { draft, type Rows } from './rows.ts'
 import { SortedList } from './sorted-list.ts'
@@ -29,11 +28,6 @@ export abstract class Index {
       definition.on.map((name) => fields[name]!),
     )
     this.#cursor = definition.where && cursorOf(fields)
-  }
-
-  /** @deprecated Use `parts`. An index that has been read through this member grows in one step. */
-  protected get entries(): HashTable {
-    return this.parts.join()
   }
 
   /** Whether the row belongs in this index. */

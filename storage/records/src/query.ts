@@ -37,11 +37,18 @@ export interface Group<F extends Fields> {
   readonly sum: number
 }
 
+interface Located {
+  readonly views: Views
+  readonly row: number
+}
+
+/** A group, and one of its rows. */
+interface Total extends Located, Pick<Group<Fields>, 'count' | 'sum'> {}
+
 /** The part of a table that its queries use. */
 export interface QuerySource {
   readonly views: Views
-  readonly isStrict?: boolean
-  /** Throws if the tables or the snapshot are closed. */
+  /** The state that a read sees, unless that is the table itself. Throws if the tables or the snapshot are closed. */
   stateAt(snapshot: Snapshot | undefined): TableSnapshot | undefined
 }
 
@@ -53,7 +60,7 @@ export class Query<F extends Fields, Match extends FieldName<F>> {
   readonly #reverse: boolean
 
   constructor(source: QuerySource, name: string, options: QueryOptions<string>) {
-    checkOptionNames(options, ['match', 'reverse'], 'prepare', source.isStrict)
+    checkOptionNames(options, ['match', 'reverse'], 'prepare')
     const { match, reverse = false } = options
     this.#source = source
     this.#name = name
@@ -66,24 +73,26 @@ export class Query<F extends Fields, Match extends FieldName<F>> {
     if (!ordered && this.#match.length < on.length) this.#refuse(`index ${name} is not ordered; match all its fields`)
   }
 
-  /** Records in index order; the order within one key is unspecified. At a snapshot they are copies. */
+  /** Frozen copies of the records in index order. The order within one key is unspecified. */
   all(values: Partial<Pick<RecordOf<F>, Match>> = {}, options: RunOptions = {}): View<F>[] {
-    const { views, isStrict } = this.#source
-    checkOptionNames(options, runOptions, 'a query', isStrict)
+    const { views } = this.#source
+    checkOptionNames(options, runOptions, 'a query')
     const snapshot = this.#source.stateAt(options.at)
-    if (snapshot === undefined) return this.#rows(views, values, options).map(views.view) as View<F>[]
+    if (snapshot === undefined) return this.#rows(views, values, options).map((row) => views.record(row)) as View<F>[]
     const found = [views, snapshot.saved].flatMap((part) => {
-      if (part === undefined) return []
-      const { view, recordBytes } = part.table.rows
-      const rows = this.#rows(part, values, options, part === views ? snapshot.hidden : undefined)
-      return rows.map((row) => ({ view, base: row * recordBytes }))
+      const rows = part ? this.#rows(part, values, options, part === views ? snapshot.hidden : undefined) : []
+      return rows.map((row) => ({ views: part!, row }))
     })
-    found.sort((a, b) => {
-      let order = 0
-      for (const field of this.#index.key.fields) order ||= field.compare(a.view, a.base, b.view, b.base)
-      return this.#reverse ? -order : order
-    })
-    return found.slice(0, options.limit).map(({ view, base }) => frozenView(views.copy(view, base))) as View<F>[]
+    found.sort((a, b) => this.#compare(a, b))
+    return found.slice(0, options.limit).map((one) => one.views.record(one.row)) as View<F>[]
+  }
+
+  #compare(a: Located, b: Located): number {
+    const [left, right] = [a.views.table.rows, b.views.table.rows]
+    let order = 0
+    for (const field of this.#index.key.fields)
+      order ||= field.compare(left.view, a.row * left.recordBytes, right.view, b.row * right.recordBytes)
+    return this.#reverse ? -order : order
   }
 
   /** Returns the first record that `all` would return, or undefined. */
@@ -94,23 +103,52 @@ export class Query<F extends Fields, Match extends FieldName<F>> {
   /** The count and sum of each key, without visiting its records. */
   groups(values: Partial<Pick<RecordOf<F>, Match>> = {}, options: Omit<RunOptions, 'at'> = {}): Group<F>[] {
     const index = this.#index
-    const { views, isStrict } = this.#source
-    checkOptionNames(options, runOptions, 'a query', isStrict)
-    if (this.#source.stateAt((options as RunOptions).at)) this.#refuse('groups cannot be read at a snapshot')
+    const { views } = this.#source
+    checkOptionNames(options, runOptions, 'a query')
+    if ((options as RunOptions).at) this.#refuse('groups cannot be read at a snapshot')
     if (!(index instanceof GroupIndex)) return this.#refuse(`index ${this.#name} has one record for each key`)
+    const state = this.#source.stateAt(undefined)
     const limit = this.#limitOf(options)
-    const groups: Group<F>[] = []
-    this.#scan(views, index, values, options, (group) => {
-      if (groups.length >= limit) return false
-      const record = views.view(index.first(group))
-      const key = Object.fromEntries(index.definition.on.map((name) => [name, record[name]]))
-      groups.push({ key: key as Group<F>['key'], count: index.count(group), sum: index.sum(group) })
-      return true
+    // Each uncommitted row may be all that a group has.
+    const groups = this.#groups(views, values, options, limit + (state?.hidden.size ?? 0))
+    const totals = state === undefined ? groups : this.#committed(groups, state, index, values, options)
+    return totals.slice(0, limit).map(({ views: part, row, count, sum }) => {
+      const { view, recordBytes } = part.table.rows
+      const { fields } = part.table.definition
+      const key = index.definition.on.map((name) => [name, fields[name]!.read(view, row * recordBytes)])
+      return { key: Object.fromEntries(key), count, sum }
     })
-    return groups
   }
 
-  #rows(views: Views, values: Values, options: RunOptions, hidden?: ReadonlySet<number>): number[] {
+  #groups(views: Views, values: Values, options: RunOptions, limit: number): Total[] {
+    const index = views.table.indexes.get(this.#name) as GroupIndex
+    const totals: Total[] = []
+    this.#scan(views, index, values, options, (group) => {
+      if (totals.length >= limit) return false
+      totals.push({ views, row: index.first(group), count: index.count(group), sum: index.sum(group) })
+      return true
+    })
+    return totals
+  }
+
+  /** Takes the uncommitted rows out of the table's groups, and adds what those rows held before. */
+  #committed(groups: Total[], state: TableSnapshot, index: GroupIndex, values: Values, options: RunOptions): Total[] {
+    const { views } = this.#source
+    const removed = [...state.hidden.keys()]
+      .filter((row) => views.table.has(row) && index.covers(row))
+      .map((row) => ({ views, row, count: -1, sum: -index.termOf(row) }))
+    const added = state.saved ? this.#groups(state.saved, values, options, Number.POSITIVE_INFINITY) : []
+    const totals: Total[] = []
+    for (const part of [...groups, ...removed, ...added].sort((a, b) => this.#compare(a, b))) {
+      const last = totals.at(-1)
+      if (last === undefined || this.#compare(last, part) !== 0) totals.push(part)
+      else Object.assign(last, { count: last.count + part.count, sum: last.sum + part.sum })
+    }
+    // A removed row outside the range leaves a negative count.
+    return totals.filter(({ count }) => count > 0)
+  }
+
+  #rows(views: Views, values: Values, options: RunOptions, hidden?: ReadonlyMap<number, number>): number[] {
     const index = views.table.indexes.get(this.#name)!
     const limit = this.#limitOf(options)
     const rows: number[] = []
@@ -159,8 +197,4 @@ export class Query<F extends Fields, Match extends FieldName<F>> {
   #refuse(problem: string): never {
     throw recordsErrors.bad_query({ table: this.#source.views.table.definition.name, problem })
   }
-}
-
-export function frozenView(values: Values): View<Fields> {
-  return Object.freeze(Object.defineProperty({ ...values }, 'toJSON', { value: () => values })) as View<Fields>
 }

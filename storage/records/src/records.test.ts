@@ -158,9 +158,10 @@ test('a reader may append a field before the writer does, but cannot create a ta
 
 test('a view reads in place, and fails once its record is deleted', async (t) => {
   const records = await openRecords(await memoryStore(t), { accounts })
-  const view = await records.transact((tables) => tables.accounts.insert({ id: 1n }))
+  const copy = await records.transact((tables) => tables.accounts.insert({ id: 1n }))
+  const view = records.tables.accounts.view(copy)!
   await records.transact((tables) => tables.accounts.update({ id: 1n }, { balance: '0.30' }))
-  assert.equal(view.balance, '0.3')
+  assert.deepEqual([view.balance, copy.balance, Object.isFrozen(copy)], ['0.3', '0', true])
   await records.transact((tables) => tables.accounts.delete({ id: 1n }))
   await records.transact((tables) => tables.accounts.insert({ id: 2n }))
   assert.throws(() => view.id, { code: 'records.stale_view' })
@@ -221,11 +222,53 @@ test('a transaction that the store refuses leaves every table unchanged', async 
 test('a copy of a record has its fields, and does not reflect later updates', async (t) => {
   const records = await openRecords(await memoryStore(t), { accounts })
   const account = { id: 1n, email: 'a', tier: 'paid', balance: '1.5', points: 2 } as const
-  const view = await records.transact((tables) => tables.accounts.insert(account))
+  const view = await records.transact((tables) => tables.accounts.view(tables.accounts.insert(account))!)
   const copies = [{ ...view }, Object.assign({}, view), Object.fromEntries(Object.entries(view))]
   await records.transact((tables) => tables.accounts.insert({ ...view, id: 2n, email: 'b' }))
   await records.transact((tables) => tables.accounts.delete(view))
   assert.deepEqual(copies, [account, account, account])
   assert.equal(records.tables.accounts.get({ id: 2n })?.balance, '1.5')
   assert.throws(() => ({ ...view }), { code: 'records.stale_view' })
+})
+
+test('reads outside a transaction see the last commit, whatever is waiting to commit', async (t) => {
+  const store = await memoryStore(t)
+  const records = await openRecords(store, { accounts })
+  const table = records.tables.accounts
+  const byTier = table.prepare('byTier', { match: ['tier'] })
+  const read = () => [
+    table.size,
+    [...table].sort((a, b) => Number(a.id - b.id)),
+    Array.from({ length: 12 }, (_, id) => table.get({ id: BigInt(id) })),
+    byTier.all({ tier: 'free' }).map(({ balance }) => balance),
+    byTier.groups({ tier: 'free' }),
+    byTier.groups({ tier: 'free' }, { min: '1', limit: 2 }),
+  ]
+  let step = 0
+  const change = () => {
+    for (let count = 0; count < 3; count++) {
+      const id = BigInt((++step * 7) % 11)
+      const values = { balance: String(step % 5), points: step }
+      if (table.get({ id }) === undefined) table.insert({ id, ...values })
+      else if (step % 3 === 0) table.delete({ id })
+      else table.update({ id }, values)
+    }
+    return read()
+  }
+  for (let round = 0, committed = read(); round < 30; round++) {
+    const writes = Array.from({ length: 1 + (round % 4) }, () => {
+      let state = committed
+      const written = records.transact(() => (state = change()))
+      // The store commits at once after a number of writes.
+      if (store.publishedRevision === store.owner.revision) committed = state
+      records.transact(() => change() && assert.fail()).catch(() => {})
+      assert.deepEqual(read(), committed)
+      return written
+    })
+    const snapshot = records.snapshot()
+    const before = table.get({ id: 3n })
+    committed = (await Promise.all(writes)).at(-1)!
+    assert.deepEqual([read(), table.get({ id: 3n }, { at: snapshot })], [committed, before])
+    snapshot.close()
+  }
 })

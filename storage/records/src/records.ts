@@ -3,16 +3,17 @@
 import { isPromise, unlessCode } from '@orbitkv/base'
 import type { Store } from '@orbitkv/store'
 import { planCatalog, recordKeyspace } from './catalog.ts'
-import { checkOptionsOf, type FieldName, type TableDefinition } from './definition.ts'
+import type { FieldName, TableDefinition } from './definition.ts'
 import { recordsErrors } from './errors.ts'
+import { TableFollower } from './follower.ts'
 import type { Snapshot } from './query.ts'
 import { RowTable } from './row-table.ts'
 import { TableSnapshot } from './snapshot.ts'
 import { Table } from './table.ts'
 import { writeAtomically } from './transaction.ts'
+import { UncommittedRows } from './uncommitted.ts'
 import { Views } from './views.ts'
 import { WriteBatch } from './write-batch.ts'
-import { WriterCheck } from './writer-check.ts'
 
 export type Definitions = Readonly<Record<string, TableDefinition>>
 export type Tables<D extends Definitions> = {
@@ -37,7 +38,8 @@ export class Records<D extends Definitions> implements Disposable {
   readonly #rowTables: readonly RowTable[]
   readonly #batch = new WriteBatch()
   readonly #snapshots = new Map<Snapshot, readonly TableSnapshot[]>()
-  readonly #writerCheck: WriterCheck | undefined
+  readonly #uncommitted: readonly UncommittedRows[]
+  readonly #follower: TableFollower | undefined
   #isInTransaction = false
   #failure: Error | undefined
 
@@ -47,13 +49,13 @@ export class Records<D extends Definitions> implements Disposable {
     const list = Object.values(definitions)
     const repeated = list.find(({ name }, index) => list.findIndex((other) => other.name === name) < index)
     if (repeated) throw recordsErrors.bad_definition({ table: repeated.name, problem: 'two tables have this name' })
-    for (const definition of list) checkOptionsOf(definition, store.isStrict)
     owner.beginTurn()
     const { prefixes, changes, addsTable } = planCatalog(owner, list)
     this.#store = store
     this.#rowTables = list.map((definition, index) => new RowTable(definition, recordKeyspace, prefixes[index]))
+    this.#uncommitted = this.#rowTables.map((table) => new UncommittedRows(table))
+    if (store.stats().details.readOnly) this.#follower = new TableFollower(owner, this.#rowTables, owner.revision)
     for (const table of this.#rowTables) table.load(owner)
-    if (store.stats().details.readOnly) this.#writerCheck = new WriterCheck(store, prefixes)
     if (addsTable) owner.write(changes)
     // A reader need not record its appended fields, which it reads as zero.
     else if (changes.length > 0) unlessCode('engine.read_only', () => owner.write(changes))
@@ -70,8 +72,12 @@ export class Records<D extends Definitions> implements Disposable {
     if (this.#isInTransaction) throw recordsErrors.bad_transaction({ problem: 'transactions do not nest' })
     return new Promise((resolve, reject) => {
       const result = this.#write(run)
+      const ends = this.#uncommitted.map(({ end }) => end)
       this.#store.owner.settle((error) => {
-        if (error === undefined) return resolve(result)
+        if (error === undefined) {
+          for (const [index, rows] of this.#uncommitted.entries()) rows.commitTo(ends[index]!)
+          return resolve(result)
+        }
         // Memory now holds writes that may not be on disk, so refuse further use.
         this.#failure ??= error
         reject(error)
@@ -79,16 +85,15 @@ export class Records<D extends Definitions> implements Disposable {
     })
   }
 
-  /** A snapshot of all tables, for the `at` option of reads. Close it after use. */
+  /** A snapshot of the committed state of all tables, for the `at` option of reads. Close it after use. */
   snapshot(): Snapshot {
     this.#assertOpen()
     if (this.#isInTransaction) throw recordsErrors.bad_transaction({ problem: 'take snapshots outside transactions' })
     const close = (): void => void this.#snapshots.delete(snapshot)
     const snapshot: Snapshot = { close, [Symbol.dispose]: close }
-    this.#snapshots.set(
-      snapshot,
-      this.#rowTables.map((table) => new TableSnapshot(table)),
-    )
+    const states = this.#rowTables.map((table) => new TableSnapshot(table))
+    for (const [index, rows] of this.#uncommitted.entries()) rows.hideIn(states[index]!)
+    this.#snapshots.set(snapshot, states)
     return snapshot
   }
 
@@ -109,6 +114,7 @@ export class Records<D extends Definitions> implements Disposable {
     const { owner } = this.#store
     owner.beginTurn()
     this.#isInTransaction = true
+    const ends = this.#uncommitted.map(({ end }) => end)
     try {
       return writeAtomically(owner, this.#rowTables, this.#batch, () => {
         const result = run(this.tables)
@@ -117,6 +123,9 @@ export class Records<D extends Definitions> implements Disposable {
         result.then(undefined, () => {})
         throw recordsErrors.bad_transaction({ problem: 'the function must be synchronous' })
       })
+    } catch (error) {
+      for (const [index, rows] of this.#uncommitted.entries()) rows.truncate(ends[index]!)
+      throw error
     } finally {
       this.#isInTransaction = false
     }
@@ -124,19 +133,25 @@ export class Records<D extends Definitions> implements Disposable {
 
   #createTable(index: number): unknown {
     const table = this.#rowTables[index]!
+    const uncommitted = this.#uncommitted[index]!
+    const views = new Views(table)
+    const { rows } = table
     table.beforeChange = (row, existed) => {
-      for (const states of this.#snapshots.values()) states[index]!.beforeChange(row, existed)
+      if (!existed) views.onInserted(row)
+      const original = existed ? rows.bytes.subarray(row * rows.recordBytes, (row + 1) * rows.recordBytes) : undefined
+      for (const states of this.#snapshots.values()) states[index]!.hide(row, original)
+      if (this.#isInTransaction) uncommitted.add(row, original)
     }
     return new Table({
-      views: new Views(table),
-      isStrict: this.#store.isStrict === true,
+      views,
       stateAt: (snapshot) => {
         this.#assertOpen()
-        if (snapshot === undefined) return undefined
+        if (snapshot === undefined) return this.#isInTransaction ? undefined : uncommitted.committed
         const state = this.#snapshots.get(snapshot)?.[index]
         if (state === undefined) throw recordsErrors.closed({ what: 'snapshot' })
         return state
       },
+      assertOpen: () => this.#assertOpen(),
       assertInTransaction: () => {
         if (!this.#isInTransaction) throw recordsErrors.bad_transaction({ problem: 'write inside records.transact()' })
       },
@@ -145,6 +160,6 @@ export class Records<D extends Definitions> implements Disposable {
 
   #assertOpen(): void {
     if (this.#failure !== undefined) throw this.#failure
-    this.#writerCheck?.run()
+    if (!this.#isInTransaction) this.#follower?.catchUp()
   }
 }

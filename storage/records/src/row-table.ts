@@ -29,7 +29,7 @@ export class RowTable {
   /** Undefined if the table's owner persists the changes in its own format. */
   readonly keyspace: Keyspace | undefined
   size = 0
-  /** Called before a transaction first changes a row; `existed` is false for an insert. */
+  /** Called before a transaction first changes a row, and before a stored change is applied; `existed` is false for an insert. */
   beforeChange: ((row: number, existed: boolean) => void) | undefined
   #secondary: readonly Index[]
   readonly #prefix: Uint8Array
@@ -70,8 +70,13 @@ export class RowTable {
     for (const record of owner.range(this.keyspace, { gte: this.#prefix, ...(end && { lt: end }) })) {
       this.rows.loadDraft(record.bytes, record.valueStart, record.valueBytes)
       this.#check(0)
-      this.#link(this.#allocate())
+      this.#add()
     }
+  }
+
+  /** Whether a stored record belongs to this table. */
+  owns({ keyspace, bytes, keyStart }: RecordView): boolean {
+    return keyspace === this.keyspace && this.#prefix.every((byte, index) => bytes[keyStart + index] === byte)
   }
 
   /** Applies a change replicated from the leader. Returns the row, or 0 for a delete. */
@@ -90,12 +95,17 @@ export class RowTable {
 
   /** Inserts or overwrites a row with the draft, without a transaction or checks. For changes that are already stored. */
   applyPut(): number {
-    let row = this.primary.find()
-    if (row !== 0) this.#overwrite(row)
-    else {
-      row = this.#allocate()
-      this.#link(row)
-    }
+    const row = this.primary.find()
+    if (row === 0) return this.#add()
+    this.beforeChange?.(row, true)
+    this.#overwrite(row)
+    return row
+  }
+
+  #add(): number {
+    const row = this.#allocate()
+    this.beforeChange?.(row, false)
+    this.#link(row)
     return row
   }
 
@@ -103,6 +113,7 @@ export class RowTable {
   applyDelete(): void {
     const row = this.primary.find()
     if (row === 0) return
+    this.beforeChange?.(row, true)
     this.#unlink(row)
     this.rows.free(row)
   }

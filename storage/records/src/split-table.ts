@@ -45,15 +45,6 @@ export class SplitTable {
     for (const part of this.#directory) part.clear()
   }
 
-  /** Turns the parts into one that never splits, and returns it. */
-  join(): HashTable {
-    const [whole, ...others] = new Set(this.#directory)
-    this.#directory = [whole]
-    whole.stride = strideMax
-    for (const { slots } of others) this.#takeEntries(slots)
-    return whole
-  }
-
   /** Frees the memory. The table must not be used again. */
   release(): void {
     for (const { slots } of new Set(this.#directory)) this.#memory?.release(slots)

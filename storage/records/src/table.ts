@@ -3,11 +3,12 @@
 import { checkOptionNames } from '@orbitkv/store'
 import type { FieldName, Fields, RecordOf } from './definition.ts'
 import { recordsErrors } from './errors.ts'
-import { frozenView, Query, type QueryOptions, type QuerySource, type Snapshot } from './query.ts'
+import { Query, type QueryOptions, type QuerySource, type Snapshot } from './query.ts'
 import { draft } from './rows.ts'
 import type { Values, View, Views } from './views.ts'
 
 export interface TableHost extends QuerySource {
+  assertOpen(): void
   assertInTransaction(): void
 }
 
@@ -21,24 +22,39 @@ export class Table<F extends Fields, Key extends FieldName<F>, Index extends str
   }
 
   get size(): number {
-    return this.#views.table.size
+    return (this.#host.stateAt(undefined) ?? this.#views.table).size
   }
 
-  /** Returns a live view of the record, which reflects later updates, or a copy if `at` is given. */
+  /** Returns a frozen copy of the record. Outside a transaction, it reads the committed state. */
   get(key: Pick<RecordOf<F>, Key>, options?: { readonly at?: Snapshot }): View<F> | undefined {
-    if (options !== undefined) checkOptionNames(options, ['at'], 'get', this.#host.isStrict)
+    if (options !== undefined) checkOptionNames(options, ['at'], 'get')
     const snapshot = this.#host.stateAt(options?.at)
     const saved = snapshot?.saved
     const row = this.#views.find(key)
-    if (snapshot === undefined) return row === 0 ? undefined : (this.#views.view(row) as View<F>)
-    if (row !== 0 && !snapshot.hidden.has(row)) return frozenView(this.#views.view(row).toJSON()) as View<F>
+    if (row !== 0 && !snapshot?.hidden.has(row)) return this.#views.record(row) as View<F>
     const savedRow = saved?.find(key)
-    return savedRow ? (frozenView(saved!.view(savedRow).toJSON()) as View<F>) : undefined
+    return savedRow ? (saved!.record(savedRow) as View<F>) : undefined
   }
 
-  /** All current records, in no particular order. */
-  [Symbol.iterator](): Generator<View<F>> {
-    return this.#views.scan(() => this.#host.stateAt(undefined)) as Generator<View<F>>
+  /**
+   * Like `get`, but copies nothing. The result shows each later update at once, even before it commits, and fails with
+   * `records.stale_view` once the record is deleted.
+   */
+  view(key: Pick<RecordOf<F>, Key>): View<F> | undefined {
+    this.#host.assertOpen()
+    const row = this.#views.find(key)
+    return row === 0 ? undefined : (this.#views.view(row) as View<F>)
+  }
+
+  /** Frozen copies of all records, in no particular order. */
+  *[Symbol.iterator](): Generator<View<F>> {
+    const views = this.#views
+    for (let row = 1, state = this.#host.stateAt(undefined); row < views.table.rows.end; row++) {
+      const savedRow = state?.hidden.get(row)
+      if (savedRow === undefined ? !views.table.has(row) : savedRow === 0) continue
+      yield (savedRow === undefined ? views.record(row) : state!.saved!.record(savedRow)) as View<F>
+      state = this.#host.stateAt(undefined)
+    }
   }
 
   /** Prepares a query on an index, which can then run many times with different values. */
@@ -57,9 +73,7 @@ export class Table<F extends Fields, Key extends FieldName<F>, Index extends str
     views.table.rows.clearDraft()
     views.writeDraft(values, views.table.definition.key)
     views.writeDraft(values, definedNames(values))
-    const row = views.table.insert()
-    views.onInserted(row)
-    return views.view(row) as View<F>
+    return views.record(views.table.insert()) as View<F>
   }
 
   /** Changes some fields of a record. Throws `records.not_found`. */
@@ -77,7 +91,7 @@ export class Table<F extends Fields, Key extends FieldName<F>, Index extends str
       throw recordsErrors.bad_value({ table: name, field: keyNames.join(', '), expected: 'unchanged: it is the key' })
     }
     table.replace(row)
-    return views.view(row) as View<F>
+    return views.record(row) as View<F>
   }
 
   /** Returns whether the record existed. */

@@ -1,9 +1,9 @@
 /**
- * Converts between JavaScript values and the rows of one table. A view reads its row on access and copies nothing.
+ * Converts between JavaScript values and the rows of one table. Reads return frozen copies. A view instead reads its row on
+ * access and copies nothing.
  *
  * Spread and `Object.keys` see only own properties, and defining one costs several times more than reading it through a
- * proxy. So a lookup returns a proxy that defines them on demand. Scans read the same records again and again, so they
- * define them once for each record and keep the view.
+ * proxy. So a view is a proxy that defines them on demand.
  */
 
 import { grown } from '@orbitkv/bytes'
@@ -18,24 +18,29 @@ export type View<F extends Fields> = RecordOf<F> & {
 }
 export type Values = Readonly<Record<string, unknown>>
 
-/** Scans keep the views of this many rows at most, which takes about 12 MB of heap. */
-const keptViewsMax = 2 ** 18
 const baseOfView = Symbol('base')
+const toJSON: PropertyDescriptor = {
+  value(this: Values): Values {
+    return { ...this }
+  },
+}
 
 export class Views {
   readonly table: RowTable
   readonly view: (row: number) => View<Fields>
   /** Per row: incremented when the row is reused, so that views of its previous record fail. */
   #generations = new Int32Array(0)
-  readonly #plainView: (row: number) => View<Fields>
-  /** Per row: the view that scans return. */
-  readonly #kept: (View<Fields> | undefined)[] = []
+  readonly #fields: readonly [name: string, field: Fields[string]][]
+  /** A record whose copies have all their fields at once, and thereby one shape. */
+  readonly #blank: Values
 
   constructor(table: RowTable) {
     this.table = table
     const { name, fields, recordBytes } = table.definition
+    this.#fields = Object.entries(fields)
+    this.#blank = Object.fromEntries(this.#fields.map(([fieldName]) => [fieldName, undefined]))
     const generationOf = (row: number): number => this.#generations[row] ?? 0
-    const copy = (base: number): Values => this.copy(table.rows.view, base)
+    const copy = (base: number): Values => this.#copy(base)
     class RowView {
       readonly #row: number
       readonly #generation: number
@@ -78,33 +83,24 @@ export class Views {
       preventExtensions: (view) => Reflect.preventExtensions(withOwnFields(view)),
     }
     this.view = (row) => new Proxy(new RowView(row), onDemand) as unknown as View<Fields>
-    this.#plainView = (row) => withOwnFields(new RowView(row)) as unknown as View<Fields>
   }
 
-  /** Yields a view of each record. `assertOpen` is called at the first step. */
-  *scan(assertOpen: () => void): Generator<View<Fields>> {
-    assertOpen()
-    const { table } = this
-    const kept = this.#kept
-    for (let row = 1; row < table.rows.end; row++) {
-      if (!table.has(row)) continue
-      if (row < keptViewsMax) {
-        while (kept.length <= row) kept.push(undefined)
-        kept[row] ??= this.#plainView(row)
-      }
-      yield kept[row] ?? this.view(row)
-    }
+  /** A frozen copy of a row. */
+  record(row: number): View<Fields> {
+    const values = this.#copy(row * this.table.rows.recordBytes)
+    return Object.freeze(Object.defineProperty(values, 'toJSON', toJSON)) as View<Fields>
   }
 
   onInserted(row: number): void {
     if (row >= this.#generations.length) this.#generations = grown(this.#generations, 2 * (row + 1))
     this.#generations[row]!++
-    if (row < this.#kept.length) this.#kept[row] = undefined
   }
 
-  copy(view: DataView, base: number): Values {
-    const fields = Object.entries(this.table.definition.fields)
-    return Object.fromEntries(fields.map(([name, field]) => [name, field.read(view, base)]))
+  #copy(base: number): Values {
+    const { view } = this.table.rows
+    const values: Record<string, unknown> = { ...this.#blank }
+    for (const [name, field] of this.#fields) values[name] = field.read(view, base)
+    return values
   }
 
   /** Writes the named values into the draft row. Throws `records.bad_value`. */

@@ -23,6 +23,14 @@ export const argumentErrors = defineErrors(area, {
     text: 'a snapshot may have part of a transaction; try again, or at another time',
   },
   transaction_read_only: { retry: 'no', text: 'cannot write in a readOnly transaction' },
+  transaction_not_awaited: {
+    retry: 'no',
+    text: 'a transaction wrote after its function had returned, so nothing was committed; await each call that uses it',
+  },
+  value_codec: {
+    retry: 'no',
+    text: 'the keyspace {keyspace} has the value codec {found}, not {asked}; use that codec, or copy the values to a new keyspace',
+  },
   no_such_index: { retry: 'no', text: 'the keyspace {keyspace} has no index {index}: declare it in its options' },
   schema_async: { retry: 'no', text: 'the schema of {keyspace} returned a promise; it must be synchronous' },
   not_a_number: { retry: 'no', text: 'the value at {key} in {keyspace} is {found}: {by} cannot be added to it' },

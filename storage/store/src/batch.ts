@@ -1,23 +1,18 @@
-/** The write batch behind `Store.batch()`: collects changes in order and commits them atomically. */
+/** The write batch behind `Store.batch()`: collects copies of changes in order and commits them atomically. */
 
 import { type Change, deleteChange, type Engine, Loads, putChange } from '@orbitkv/engine'
 import { storeErrors } from './errors.ts'
 import { defaultKeyspace } from './keyspaces.ts'
 import { checkKnownOptions, checkOptionNames, optionNames } from './options.ts'
-import { toBytes, toCopiedBytes } from './reader.ts'
+import { toCopiedBytes } from './reader.ts'
 import type { BatchBuilder, Bytes, ExpiryOptions, WriteOptions } from './types.ts'
 import { leaseOf, writeOptionNames } from './write-options.ts'
 import type { WritePath } from './write-path.ts'
 
 /** The part of the write path that a batch uses. */
-export type BatchTarget = Pick<
-  WritePath,
-  'isStrict' | 'engine' | 'gate' | 'expiry' | 'durabilityOf' | 'inTurn' | 'commit'
->
+export type BatchTarget = Pick<WritePath, 'engine' | 'gate' | 'expiry' | 'durabilityOf' | 'inTurn' | 'commit'>
 
 export class StoreBatch implements BatchBuilder {
-  /** Converts a key or value for this batch. A strict store copies it, so that the caller may reuse its buffer. */
-  readonly bytesOf: typeof toBytes
   readonly #target: BatchTarget
   readonly #changes: Change[] = []
   /**
@@ -28,7 +23,6 @@ export class StoreBatch implements BatchBuilder {
   #committed = false
 
   constructor(target: BatchTarget) {
-    this.bytesOf = target.isStrict ? toCopiedBytes : toBytes
     this.#target = target
     this.#tenure = target.gate.tenure
   }
@@ -43,19 +37,19 @@ export class StoreBatch implements BatchBuilder {
 
   put(key: Bytes, value: Bytes, options: ExpiryOptions = {}): this {
     this.#assertOpen()
-    checkKnownOptions(options, optionNames.expiry, 'a put in a batch', this.#target.isStrict)
+    checkKnownOptions(options, optionNames.expiry, 'a put in a batch')
     const expiresAt = this.#target.expiry(options.ttl)
     const lease = leaseOf(options)
     this.#changes.push(
-      putChange(defaultKeyspace, this.bytesOf(key, 'a key'), this.bytesOf(value, 'a value'), { expiresAt, lease }),
+      putChange(defaultKeyspace, toCopiedBytes(key, 'a key'), toCopiedBytes(value, 'a value'), { expiresAt, lease }),
     )
     return this
   }
 
   delete(key: Bytes, ignored?: never): this {
-    checkOptionNames(ignored, [], 'a delete in a batch', this.#target.isStrict)
+    checkOptionNames(ignored, [], 'a delete in a batch')
     this.#assertOpen()
-    this.#changes.push(deleteChange(defaultKeyspace, this.bytesOf(key, 'a key')))
+    this.#changes.push(deleteChange(defaultKeyspace, toCopiedBytes(key, 'a key')))
     return this
   }
 
@@ -71,7 +65,7 @@ export class StoreBatch implements BatchBuilder {
 
   async commit(options: WriteOptions = {}): Promise<number> {
     this.#assertOpen()
-    checkKnownOptions(options, writeOptionNames.commit, 'commit', this.#target.isStrict)
+    checkKnownOptions(options, writeOptionNames.commit, 'commit')
     this.#target.gate.assertLeader(this.#tenure)
     const durability = this.#target.durabilityOf(options)
     const isInAttempt = Loads.mayMiss

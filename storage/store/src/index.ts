@@ -11,7 +11,7 @@ export {
 export { inlineSyncMsMax } from './committer.ts'
 export { type StoreConfig, storeConfig } from './config.ts'
 export { dataBytesOf } from './data-bytes.ts'
-export { likeServed } from './database/embedded.ts'
+export { EmbeddedDatabase } from './database/embedded.ts'
 export { type DerivedReport, resetDerivedRecords } from './derived-records.ts'
 export { storeErrors } from './errors.ts'
 export type { Holder, PinStats } from './history.ts'

@@ -1,6 +1,6 @@
 /** Validates the arguments and options that callers pass to a store, a client or a product. */
 
-import { warnOnce } from '@orbitkv/base'
+import { isDate } from '@orbitkv/base'
 import { argumentErrors } from './argument-errors.ts'
 
 /** Options must be an object. Anything else, such as null or a callback, gets an error that names the argument. */
@@ -22,32 +22,35 @@ export const optionNames = {
 /** Leaving one of these out selects more keys, or drops a condition. So does the `key` of a watch. */
 const narrowingNames = [...optionNames.bounds, 'prefix', 'range', 'min', 'max', 'ifRevision', 'ifAbsent']
 
+/** A truthy text such as 'false' must not pass for one of these. */
+const flagNames = ['reverse', 'ifAbsent', 'keepExpiry', 'keysOnly', 'readOnly', 'unique', 'multiEntry', 'previous']
+
 /** Combines `checkOptions` and `checkOptionNames`. */
-export function checkKnownOptions(options: unknown, known: readonly string[], call: string, isStrict?: boolean): void {
+export function checkKnownOptions(options: unknown, known: readonly string[], call: string): void {
   checkOptions(options)
-  checkOptionNames(options, known, call, isStrict)
+  checkOptionNames(options, known, call)
 }
 
 /**
- * Warns once of each option that `call` ignores. A strict handle refuses such an option instead, and also a prefix, a
- * bound or a condition that is undefined.
+ * Refuses an option that `call` does not have, and a prefix, a bound or a condition that is undefined. It also refuses an
+ * object that only seems to have no options, such as a Map or a promise that was not awaited.
  */
-export function checkOptionNames(options: unknown, known: readonly string[], call: string, isStrict?: boolean): void {
-  if (typeof options !== 'object') return
+export function checkOptionNames(options: unknown, known: readonly string[], call: string): void {
+  if (typeof options !== 'object' || options === null) return
+  if (options.constructor !== Object && (Symbol.iterator in options || 'then' in options || isDate(options))) {
+    throw argumentErrors.bad_argument({ name: 'options', expected: 'a plain object', found: options.constructor?.name })
+  }
   for (const name in options) {
-    const isUndefined = options[name as keyof object] === undefined
-    if (!known.includes(name)) {
-      const takes = known.join(', ') || 'none'
-      if (isStrict) throw argumentErrors.unknown_option({ call, name, takes })
-      if (isUndefined) continue
-      warnOnce('ORBIT_UNKNOWN_OPTION', `${call} ignores the option ${JSON.stringify(name)}; it takes ${takes}`)
-    } else if (isStrict && isUndefined && (narrowingNames.includes(name) || (call === 'watch' && name === 'key'))) {
-      throw argumentErrors.undefined_option({ call, name })
+    const value: unknown = options[name as keyof object]
+    if (!known.includes(name)) throw argumentErrors.unknown_option({ call, name, takes: known.join(', ') || 'none' })
+    if (value === undefined) {
+      if (narrowingNames.includes(name) || (call === 'watch' && name === 'key'))
+        throw argumentErrors.undefined_option({ call, name })
+    } else if (typeof value !== 'boolean' && flagNames.includes(name)) {
+      throw argumentErrors.bad_argument({ name, expected: 'true or false', found: found(value) })
     }
   }
 }
-
-export { checkOptionNames as warnOfUnknown }
 
 export function checkFunction(given: unknown, name: string): void {
   if (typeof given === 'function') return
@@ -59,14 +62,16 @@ export function checkArray(given: unknown, name: string): void {
   throw argumentErrors.bad_argument({ name, expected: 'an array', found: found(given) })
 }
 
+/** A lone surrogate has no UTF-8 encoding, so two different keys would get the same bytes. */
+export function checkWellFormed(key: string, name: string): void {
+  // Every supported Node version has this method, but the configured type library does not.
+  if ((key as unknown as { isWellFormed(): boolean }).isWellFormed()) return
+  throw argumentErrors.bad_argument({ name, expected: 'well-formed text', found: 'text with a lone surrogate' })
+}
+
 export function checkSignal(given: unknown): void {
   if (given === undefined || given instanceof AbortSignal) return
   throw argumentErrors.bad_argument({ name: 'signal', expected: 'an AbortSignal', found: found(given) })
-}
-
-export function keepsExpiry({ keepExpiry = false }: { readonly keepExpiry?: boolean }): boolean {
-  if (typeof keepExpiry === 'boolean') return keepExpiry
-  throw argumentErrors.bad_argument({ name: 'keepExpiry', expected: 'true or false', found: found(keepExpiry) })
 }
 
 function found(given: unknown): string {

@@ -1,5 +1,5 @@
 /**
- * Keeps the revisions that the ranges of a strict store read.
+ * Keeps the revisions that ranges read.
  *
  * Most ranges end within microseconds, so they only count themselves. Once a second, those that are still open get one pin
  * together, which the store's limits on pins apply to. Abandoned ranges thus cost one pin for each second, however many they are.

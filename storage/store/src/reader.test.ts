@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { align8 } from '@orbitkv/bytes'
-import { copyOut, toBytes } from './reader.ts'
+import { copyOut, copySpan, toBytes } from './reader.ts'
 
 test('a value is copied correctly at any alignment, and is unaffected by its source and later copies', () => {
   const lengths = [...Array(300).keys(), 4095, 4096, 4097]
@@ -14,7 +14,7 @@ test('a value is copied correctly at any alignment, and is unaffected by its sou
       const expected = bytes.slice(valueStart, valueStart + valueBytes)
       const record = { bytes, valueStart, valueBytes }
       copies.push({ copy: copyOut(record), expected })
-      copies.push({ copy: copyOut({ ...record, words: new Uint32Array(bytes.buffer) }), expected })
+      copies.push({ copy: copySpan(bytes, valueStart, valueBytes, new Uint32Array(bytes.buffer)), expected })
       bytes.fill(0)
     }
   }
@@ -25,6 +25,6 @@ test('a string of any length is encoded as UTF-8, and is unaffected by later str
   const texts = ['a', 'é', '€', '😀', '\ud800'].flatMap((char) =>
     Array.from({ length: 70 }, (_, count) => [char.repeat(count), 'k'.repeat(count) + char]).flat(),
   )
-  const encoded = texts.map((text) => toBytes(text, 'a key'))
+  const encoded = texts.map((text) => toBytes(text, 'a value'))
   for (const [index, text] of texts.entries()) assert.deepEqual(encoded[index], new TextEncoder().encode(text))
 })

@@ -1,7 +1,7 @@
 /**
  * The read methods shared by Store and Snapshot.
  *
- * Expired records are never returned. Values are copied, or lent for the duration of a callback, so callers never keep a
+ * Expired records are never returned. Each value is copied into a buffer of its own, or lent for the duration of a callback, so callers never keep a
  * reference to the engine's memory.
  */
 
@@ -13,7 +13,14 @@ import { mappingFaults } from '@orbitkv/runtime'
 import type { Cache } from './cache/cache.ts'
 import { storeErrors } from './errors.ts'
 import { isExpired, type State, stateOfRange } from './keyspaces/reading.ts'
-import { checkArray, checkFunction, checkKnownOptions, checkOptionNames, optionNames } from './options.ts'
+import {
+  checkArray,
+  checkFunction,
+  checkKnownOptions,
+  checkOptionNames,
+  checkWellFormed,
+  optionNames,
+} from './options.ts'
 import { readMany } from './read-many.ts'
 import { notMeasured, type ReadMeter } from './read-meter.ts'
 import type { Bytes, Entry, RangeOptions, Reader } from './types.ts'
@@ -25,6 +32,7 @@ export let keySource: Uint8Array = scratch
 /** Exposes a key as `keySource[0, end)` and returns `end`. Short strings are encoded without allocating. */
 export function keyEnd(key: Bytes): number {
   if (typeof key === 'string') {
+    checkWellFormed(key, 'a key')
     if (key.length * utf8BytesPerCharMax <= scratch.length) {
       keySource = scratch
       return encodeTextInto(key, scratch)
@@ -46,6 +54,7 @@ const shortText = new Uint8Array(shortTextCharsMax * utf8BytesPerCharMax)
 /** Converts a key or value to bytes. Strings are encoded, and bytes are returned without copying. */
 export function toBytes(value: Bytes, name: string): Uint8Array {
   if (typeof value === 'string') {
+    if (name !== 'a value') checkWellFormed(value, name)
     return value.length > shortTextCharsMax ? encodeText(value) : shortText.slice(0, encodeTextInto(value, shortText))
   }
   if (isBytes(value)) return value
@@ -65,7 +74,8 @@ export function toCopiedBytes(value: Bytes, name: string): Uint8Array {
     : toOwnBytes(value, name)
 }
 
-// Small values are allocated from a shared slab, because a separate buffer costs several times as much as the copy.
+// The store's own small copies come from a shared slab, because a separate buffer costs several times as much as the copy.
+// A program never gets one: whoever has a value can read its whole buffer, and `postMessage` sends all of it.
 const slabBytes = 64 * 1024
 const slabValueBytesMax = 4 * 1024
 /** Up to this size, copying word by word is faster than creating a view and calling `set`. */
@@ -85,13 +95,17 @@ function newSlab(): ArrayBuffer {
   return buffer
 }
 
-/** Returns a copy of a record's value. */
-export function copyOut(record: Pick<RecordView, 'bytes' | 'words' | 'valueStart' | 'valueBytes'>): Uint8Array {
-  return copySpan(record.bytes, record.valueStart, record.valueBytes, record.words)
+/** Returns a copy of a record's value, in a buffer of its own. */
+export function copyOut({
+  bytes,
+  valueStart,
+  valueBytes,
+}: Pick<RecordView, 'bytes' | 'valueStart' | 'valueBytes'>): Uint8Array {
+  return bytes.slice(valueStart, valueStart + valueBytes)
 }
 
 /**
- * Returns a copy of `bytes[start, start + length)`. `words` is an optional 32-bit view of `bytes`, for faster copying.
+ * Returns a copy of `bytes[start, start + length)` that may share its buffer. `words` is an optional 32-bit view of `bytes`, for faster copying.
  */
 export function copySpan(bytes: Uint8Array, start: number, length: number, words?: Uint32Array): Uint8Array {
   if (length > slabValueBytesMax) return bytes.slice(start, start + length)
@@ -123,18 +137,26 @@ function allocateFromSlab(length: number): number {
   return offset
 }
 
-/**
- * Copies a record into an entry. An adjacent key and value are copied in one operation. Throws `engine.corrupt` if one of the
- * record's pages is lost meanwhile.
- */
+/** Copies a record into an entry. Throws `engine.corrupt` if one of the record's pages is lost meanwhile. */
 export function copyEntry(record: RecordView): Entry {
+  const faults = mappingFaults[0]
+  const { bytes, keyStart, keyBytes, revision } = record
+  const entry = { key: bytes.slice(keyStart, keyStart + keyBytes), value: copyOut(record), revision }
+  if (mappingFaults[0] !== faults) throwLost(keyStart)
+  return entry
+}
+
+/** Like `copyEntry`, but into the slab. An adjacent key and value are copied in one operation. */
+export function copySharedEntry(record: RecordView): Entry {
   const faults = mappingFaults[0]
   const { bytes, words, keyStart, keyBytes, valueStart, valueBytes, revision } = record
   const length = keyBytes + valueBytes
   const isJoined = valueStart === keyStart + keyBytes && length <= slabValueBytesMax
   const offset = isJoined ? copyToSlab(bytes, keyStart, length, words) : 0
   const key = isJoined ? new Uint8Array(slab, offset, keyBytes) : copySpan(bytes, keyStart, keyBytes)
-  const value = isJoined ? new Uint8Array(slab, offset + keyBytes, valueBytes) : copyOut(record)
+  const value = isJoined
+    ? new Uint8Array(slab, offset + keyBytes, valueBytes)
+    : copySpan(bytes, valueStart, valueBytes, words)
   if (mappingFaults[0] !== faults) throwLost(keyStart)
   return { key, value, revision }
 }
@@ -144,7 +166,6 @@ function throwLost(offset: number): never {
 }
 
 export abstract class StoreReader implements Reader {
-  readonly isStrict: boolean
   protected readonly engine: Engine
   protected readonly keyspaceId: Keyspace
   /** The state that reads see. */
@@ -155,10 +176,9 @@ export abstract class StoreReader implements Reader {
   protected cache: Cache | undefined
   readonly #state: State
 
-  constructor(engine: Engine, keyspaceId: Keyspace, at: At, meter: ReadMeter, isStrict = false) {
+  constructor(engine: Engine, keyspaceId: Keyspace, at: At, meter: ReadMeter) {
     this.engine = engine
-    this.isStrict = isStrict
-    const hold: State['hold'] = isStrict ? (live) => this.holdForRange(live) : undefined
+    const hold: State['hold'] = (live) => this.holdForRange(live)
     this.#state = { at, now: () => this.now(), assertReadable: () => this.assertReadable(), hold }
     this.meter = meter
     this.keyspaceId = keyspaceId
@@ -169,7 +189,7 @@ export abstract class StoreReader implements Reader {
   protected abstract now(): number
   /** Throws if the store or snapshot can no longer be read. */
   protected abstract assertReadable(): void
-  /** The state that one range of a strict store reads. */
+  /** The state that one range reads. */
   protected abstract holdForRange(state: State): State
 
   get(key: Bytes): Uint8Array | undefined {
@@ -191,7 +211,7 @@ export abstract class StoreReader implements Reader {
   }
 
   async getAsync(key: Bytes, ignored?: never): Promise<Uint8Array | undefined> {
-    if (ignored !== undefined) checkOptionNames(ignored, [], 'getAsync', this.isStrict)
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'getAsync')
     this.assertReadable()
     const end = keyEnd(key)
     const bytes = ownBytes(keySource, end)
@@ -220,7 +240,7 @@ export abstract class StoreReader implements Reader {
 
   range(options: RangeOptions = {}): Iterable<Entry> {
     this.assertReadable()
-    const range = toRange(options, this.at, this.isStrict)
+    const range = toRange(options, this.at)
     return new Entries(this.#state, { engine: this.engine, keyspace: this.keyspaceId, range, meter: this.meter })
   }
 
@@ -234,7 +254,7 @@ export abstract class StoreReader implements Reader {
 
   async *rangeAsync(options: RangeOptions = {}): AsyncIterable<Entry> {
     this.assertReadable()
-    const range = toRange(options, this.at, this.isStrict)
+    const range = toRange(options, this.at)
     let left = options.limit ?? Number.POSITIVE_INFINITY
     if (left === 0) return
     const state = stateOfRange(this.#state)
@@ -284,10 +304,9 @@ class Entries implements IterableIterator<Entry> {
     this.#state = state
     this.#options = options
     this.#left = options.range.expected ?? Number.POSITIVE_INFINITY
-    // A strict range takes its revision at its first step, so one that is never read holds nothing.
-    if (state.hold === undefined) this.#begin()
   }
 
+  /** A range takes its revision at its first step, so one that is never read holds nothing. */
   #begin(): Iterator<RecordView> {
     const { engine, keyspace, range } = this.#options
     this.#state = stateOfRange(this.#state)
@@ -334,8 +353,8 @@ const boundNames = ['gt', 'gte', 'lt', 'lte'] as const
 
 type OwnRange = { -readonly [Name in keyof Range]: Range[Name] }
 
-export function toRange(options: RangeOptions, at: At, isStrict: boolean): OwnRange {
-  checkKnownOptions(options, optionNames.range, 'range', isStrict)
+export function toRange(options: RangeOptions, at: At): OwnRange {
+  checkKnownOptions(options, optionNames.range, 'range')
   const { prefix, reverse, limit } = options
   if (limit !== undefined && (!Number.isInteger(limit) || limit < 0)) {
     throw storeErrors.bad_range({ problem: `limit is ${limit}: it must be a non-negative integer` })

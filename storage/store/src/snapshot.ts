@@ -19,8 +19,8 @@ export class StoreSnapshot extends StoreReader implements Snapshot {
   #closed = false
 
   /** Takes ownership of the pin, and releases it on `close`. Only a snapshot of the present gets `nowMs`. */
-  constructor(engine: Engine, pin: Pin, meter: ReadMeter, assertStoreOpen: () => void, isStrict: boolean, nowMs = 0) {
-    super(engine, defaultKeyspace, pin.revision, meter, isStrict)
+  constructor(engine: Engine, pin: Pin, meter: ReadMeter, assertStoreOpen: () => void, nowMs = 0) {
+    super(engine, defaultKeyspace, pin.revision, meter)
     this.revision = pin.revision
     this.time = engine.timeAt(pin.revision)
     this.#nowMs = Math.max(this.time, nowMs)
@@ -29,7 +29,7 @@ export class StoreSnapshot extends StoreReader implements Snapshot {
   }
 
   override get(key: Bytes, ignored?: never): Uint8Array | undefined {
-    if (ignored !== undefined) checkOptionNames(ignored, [], 'get', this.isStrict)
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'get')
     return super.get(key)
   }
 

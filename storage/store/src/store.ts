@@ -29,9 +29,11 @@ import { Compactor } from './compactor.ts'
 import { type StoreConfig, storeConfig } from './config.ts'
 import { storeErrors } from './errors.ts'
 import { History } from './history.ts'
+import type { KeyspaceDefinition } from './keyspaces/database-types.ts'
 import { StoreKeyspace } from './keyspaces/keyspace.ts'
 import type { State } from './keyspaces/reading.ts'
-import type { KeyspaceOptions, TypedKeyspace } from './keyspaces/types.ts'
+import { withCodecs } from './keyspaces/typed-rules.ts'
+import type { TypedKeyspace } from './keyspaces/types.ts'
 import { defaultKeyspace } from './keyspaces.ts'
 import type { Leases } from './leases/types.ts'
 import { checkKnownOptions, checkOptionNames, checkOptions, optionNames } from './options.ts'
@@ -79,8 +81,6 @@ export interface EngineStoreOptions {
   readonly syncOnLoop?: boolean
   /** Whether writes that need no sync may wait in the write queue too. Default: false. */
   readonly deferUnsyncedWrites?: boolean
-  /** Whether probable mistakes of the caller are errors (docs/strict.md). Default: false. */
-  readonly strict?: boolean
   /** This store's share of the process's memory budget. It is released when the store closes. */
   readonly memory?: MemoryShare | undefined
   /** The source of random numbers. Default: an unpredictable one. */
@@ -107,7 +107,7 @@ export class EngineStore extends StoreReader implements Store {
   #closing: Promise<void> | undefined
 
   constructor(engine: Engine, options: EngineStoreOptions) {
-    super(engine, defaultKeyspace, published, new ReadMeter(options.clock), options.strict)
+    super(engine, defaultKeyspace, published, new ReadMeter(options.clock))
     const { path, config, randomUint32 = realRandomUint32, syncOnLoop = true } = options
     const clock = new SteadyClock(options.clock)
     const committer = new Committer(engine, clock, config, syncOnLoop)
@@ -195,7 +195,7 @@ export class EngineStore extends StoreReader implements Store {
 
   changeCache(settings: CacheSettings): void {
     this.assertReadable()
-    checkOptionNames(settings, cacheOptions, 'changeCache', this.isStrict)
+    checkOptionNames(settings, cacheOptions, 'changeCache')
     cacheConfig(settings)
     this.#writes.queue.drain()
     this.#cacheSettings = settings
@@ -240,7 +240,7 @@ export class EngineStore extends StoreReader implements Store {
   /** Not declared `async`, to avoid the cost of extra promises. See `WritePath.commit`. */
   put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<number> {
     try {
-      checkKnownOptions(options, writeOptionNames.put, 'put', this.isStrict)
+      checkKnownOptions(options, writeOptionNames.put, 'put')
       const expiresAt = this.#writes.expiry(options.ttl)
       const lease = leaseOf(options)
       const change = putChange(defaultKeyspace, toBytes(key, 'a key'), toBytes(value, 'a value'), { expiresAt, lease })
@@ -252,7 +252,7 @@ export class EngineStore extends StoreReader implements Store {
 
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<boolean> {
     this.assertReadable()
-    checkKnownOptions(options, writeOptionNames.delete, 'delete', this.isStrict)
+    checkKnownOptions(options, writeOptionNames.delete, 'delete')
     return this.#writes.remove(deleteChange(defaultKeyspace, toBytes(key, 'a key')), options)
   }
 
@@ -263,9 +263,9 @@ export class EngineStore extends StoreReader implements Store {
 
   keyspace<Key, Value, IndexName extends string = never>(
     name: string,
-    options: KeyspaceOptions<Key, Value, IndexName>,
+    options?: Partial<KeyspaceDefinition<Key, Value, IndexName>>,
   ): TypedKeyspace<Key, Value, IndexName> {
-    return new StoreKeyspace(this.#writes.keyspaces, this, name, options)
+    return new StoreKeyspace(this.#writes.keyspaces, this, name, withCodecs(options))
   }
 
   get mayHoldCollections(): boolean {
@@ -292,11 +292,11 @@ export class EngineStore extends StoreReader implements Store {
 
   snapshot(options: SnapshotOptions = {}): Snapshot {
     this.assertReadable()
-    checkKnownOptions(options, snapshotOptions, 'snapshot', this.isStrict)
+    checkKnownOptions(options, snapshotOptions, 'snapshot')
     const pin = this.#history.pin(this.#revisionOf(options), 'snapshot', options.name)
     const nowMs = options.at === undefined && options.revision === undefined ? this.now() : undefined
     try {
-      return new StoreSnapshot(this.engine, pin, this.meter, () => this.assertReadable(), this.isStrict, nowMs)
+      return new StoreSnapshot(this.engine, pin, this.meter, () => this.assertReadable(), nowMs)
     } catch (error) {
       pin.release()
       throw error
@@ -320,7 +320,7 @@ export class EngineStore extends StoreReader implements Store {
   }
 
   override get(key: Bytes, options?: ReadOptions): Uint8Array | undefined {
-    if (options !== undefined) checkOptionNames(options, ['at'], 'get', this.isStrict)
+    if (options !== undefined) checkOptionNames(options, ['at'], 'get')
     if (options?.at === undefined) return super.get(key)
     const snapshot = this.snapshot({ at: options.at, name: 'get' })
     try {
@@ -333,8 +333,8 @@ export class EngineStore extends StoreReader implements Store {
   watch(options: WatchOptions & { readonly progress: number }): Watch
   watch(options?: Omit<WatchOptions, 'progress'>): Watch<WatchChange>
   watch(options: WatchOptions = {}): Watch {
-    checkOptionNames(options, watchOptions, 'watch', this.isStrict)
-    checkOptionNames(options?.range, optionNames.bounds, 'the range of a watch', this.isStrict)
+    checkOptionNames(options, watchOptions, 'watch')
+    checkOptionNames(options?.range, optionNames.bounds, 'the range of a watch')
     return new StoreWatch((ready) => this.watcher(defaultKeyspace, options, ready))
   }
 
@@ -368,7 +368,7 @@ export class EngineStore extends StoreReader implements Store {
   async compact(options?: CompactOptions): Promise<number> {
     this.assertReadable()
     this.#writes.queue.drain()
-    checkOptionNames(options, ['keepHistory'], 'compact', this.isStrict)
+    checkOptionNames(options, ['keepHistory'], 'compact')
     if (options?.keepHistory !== true) await this.#history.dropUnpinned()
     // The store may have been closed meanwhile.
     this.assertReadable()

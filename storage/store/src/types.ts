@@ -21,8 +21,9 @@ import type {
 
 import type { CacheSettings, CacheStats } from './cache/types.ts'
 import type { PinStats } from './history.ts'
+import type { KeyspaceDefinition, PartialDefinition } from './keyspaces/database-types.ts'
 import type { KeyspaceDirectory } from './keyspaces/keyspaces.ts'
-import type { KeyspaceOptions, TypedKeyspace } from './keyspaces/types.ts'
+import type { TypedKeyspace } from './keyspaces/types.ts'
 import type { Leases } from './leases/types.ts'
 import type { AckLevel, Replica } from './replication/types.ts'
 import type { Transaction, TransactOptions } from './transactions/types.ts'
@@ -105,7 +106,7 @@ export interface Reader {
   /** Returns whether the key exists and has not expired. */
   has(key: Bytes): boolean
   /**
-   * Iterates in bytewise key order. A strict store reads the range at one revision. Any other reads each entry when it is reached.
+   * Iterates in bytewise key order, at the revision that the range finds at its first step.
    *
    * @example
    * for (const { key, value } of store.range({ prefix: 'user:', limit: 10 })) console.log(key, value)
@@ -142,7 +143,7 @@ export interface SnapshotOptions extends ReadOptions {
   readonly name?: string
 }
 
-/** An atomic batch of writes. Without `strict`, keys and values are not copied until `commit`, so do not modify them before. */
+/** An atomic batch of writes. It copies each key and value when it is added. */
 export interface BatchBuilder {
   /** Adds a put to the batch. */
   put(key: Bytes, value: Bytes, options?: ExpiryOptions): this
@@ -207,8 +208,6 @@ interface ApplicationStore extends Reader, AsyncDisposable {
   /** The newest revision that readers see. */
   readonly publishedRevision: number
   readonly health: Health
-  /** Whether the store was opened with `strict`. */
-  readonly isStrict?: boolean
   /** The maximum size of a value. */
   readonly valueBytesMax: number
   /**
@@ -244,7 +243,12 @@ interface ApplicationStore extends Reader, AsyncDisposable {
    */
   keyspace<Key, Value, IndexName extends string = never>(
     name: string,
-    options: KeyspaceOptions<Key, Value, IndexName>,
+    options: KeyspaceDefinition<Key, Value, IndexName>,
+  ): TypedKeyspace<Key, Value, IndexName>
+  /** Opens a keyspace whose codecs default to `utf8` and `structured()`. The first type argument is that of the values. */
+  keyspace<Value = unknown, Key = string, IndexName extends string = string>(
+    name: string,
+    options?: PartialDefinition<Value, Key, IndexName>,
   ): TypedKeyspace<Key, Value, IndexName>
   /**
    * Runs a serializable transaction, and resolves to the function's result once its writes are visible. If the function
@@ -360,12 +364,6 @@ export interface Owner {
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number): RecordView | undefined
   /** Hints that these keys will be read or written next. See `Engine.prefetch`. */
   prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void
-  /**
-   * Loads a key's pages from disk in the background, so that a later `get` does not block. Returns undefined if `get`
-   * would not wait for the disk anyway. The promise never rejects.
-   * @deprecated Use `ShardOwner.load`.
-   */
-  warm?(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined
   /** Iterates over live records in key order. Each is valid until the next step or write. */
   range(keyspace: Keyspace, range: Range): Iterable<RecordView>
   /** Counts the keys in a keyspace or range, including expired keys that have not been removed yet. */

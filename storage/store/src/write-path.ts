@@ -70,13 +70,11 @@ export interface WritePathOptions {
   readonly space: SpaceGuard
   readonly watches: WatchHub
   readonly assertOpen: () => void
-  readonly strict?: boolean
   readonly deferUnsyncedWrites?: boolean
   readonly unsoundTransactions?: 'keys' | 'ranges' | undefined
 }
 
 export class WritePath {
-  readonly isStrict: boolean
   readonly engine: Engine
   readonly clock: SteadyClock
   readonly meter: ReadMeter
@@ -105,7 +103,6 @@ export class WritePath {
 
   constructor(options: WritePathOptions) {
     this.#options = options
-    this.isStrict = options.strict === true
     this.engine = options.engine
     this.clock = options.clock
     this.meter = options.meter

@@ -4,7 +4,7 @@
  * it misspells a field that is missing, or it is a term of an order that this call would ignore.
  */
 
-import { nearest, warnOnce } from '@orbitkv/base'
+import { nearest } from '@orbitkv/base'
 import { checkOptionNames } from '@orbitkv/store'
 import { type Command, type CommandType, commandTypes, limits } from '../types.ts'
 import { badRequest } from './checks.ts'
@@ -38,11 +38,8 @@ export const reportFieldsOf = (type: unknown): readonly string[] =>
 
 const reportId = new TextInput('reportId', limits.reportIdBytesMax)
 
-/**
- * The value of one of those fields. A value that the field cannot have is the caller's own too, and reads as undefined.
- * It gets a warning, and a strict store or client refuses it.
- */
-export function reportValueOf(command: object, field: string, isStrict = false): string | boolean | undefined {
+/** The value of one of those fields. Throws for a value that the field cannot have. */
+export function reportValueOf(command: object, field: string): string | boolean | undefined {
   const value: unknown = Reflect.get(command, field)
   if (value === undefined) return undefined
   const isId = field === 'reportId'
@@ -51,9 +48,7 @@ export function reportValueOf(command: object, field: string, isStrict = false):
   const expected = isId
     ? `non-empty well-formed text of at most ${reportId.bytesMax} bytes in UTF-8, without NUL`
     : 'true or false'
-  if (isStrict) throw badRequest(field, expected)
-  warnOnce('ORBIT_UNKNOWN_OPTION', `the order store ignores ${field} unless it is ${expected}`)
-  return undefined
+  throw badRequest(field, expected)
 }
 
 const folded = (field: string): string => field.toLowerCase().replace(/[_-]/g, '')
@@ -89,26 +84,23 @@ export function assertField(value: object, field: string, kind: ArgumentKind): v
   if (meant !== undefined) throw badRequest(field.slice(0, 64), `spelled ${meant}`)
   if (orderTerms.has(name) || (kind === 'list' && foreignToLists.includes(field)))
     throw badRequest(field.slice(0, 64), `left out; the fields here are ${known.join(', ')}`)
-  checkReportField(value, field, false)
+  checkReportField(value, field)
 }
 
-/**
- * Warns if the field misspells `reportId` or `allowLate`. Programs may have fields of their own that resemble these, so
- * only a strict store or client refuses it.
- */
-function checkReportField(command: object, field: string, isStrict: boolean): void {
+/** Refuses a field that misspells `reportId` or `allowLate`. */
+function checkReportField(command: object, field: string): void {
   const given = command as Record<string, unknown>
   if (given[field] === undefined || terms.includes(field)) return
   const reportFields = reportFieldsOf(given.type)
   if (reportFields.some((one) => given[one] === undefined && misspells(folded(field), one.toLowerCase())))
-    checkOptionNames({ [field]: true }, reportFields, String(given.type), isStrict)
+    checkOptionNames({ [field]: true }, reportFields, String(given.type))
 }
 
-/** Refuses a `reportId` or `allowLate` that is misspelt or invalid, as a strict store or client does. */
+/** Refuses a `reportId` or `allowLate` that is misspelt or invalid. */
 export function assertReportFields(command: Command): void {
   const reportFields = reportFieldsOf(command?.type)
-  for (const field of reportFields) reportValueOf(command, field, true)
-  if (reportFields.length > 0) for (const field in command) checkReportField(command, field, true)
+  for (const field of reportFields) reportValueOf(command, field)
+  if (reportFields.length > 0) for (const field in command) checkReportField(command, field)
 }
 
 /** Longer words may differ more. Most short words are within two edits of some other word. */

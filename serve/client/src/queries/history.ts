@@ -14,7 +14,7 @@ export async function* history(
   key: Bytes,
   options: ReadOptions = {},
 ): AsyncIterable<Entry<ReadBytes>> {
-  checkNames(options, 'get', transport.isStrict)
+  checkNames(options, 'get')
   const path = `/v1/history/${encodePathSegment(key)}`
   let cursor: string | undefined
   do {

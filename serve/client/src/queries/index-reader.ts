@@ -53,29 +53,29 @@ export class IndexReader<Key, Value> {
   }
 
   async get(by: IndexKey, options: ReadOptions = {}): Promise<TypedEntry<Key, Value> | undefined> {
-    checkNames(options, 'get', this.#reader.isStrict)
+    checkNames(options, 'get')
     return (await this.#read(exactly(by), 1, options))[0]?.[1]
   }
 
   async *range(options: IndexKeyRange & ReadOptions = {}): AsyncIterable<TypedEntry<Key, Value>> {
-    checkNames(options, 'range', this.#reader.isStrict)
+    checkNames(options, 'range')
     for await (const [, entry] of this.#scan(entryRange(options), options.limit ?? Infinity, options)) yield entry
   }
 
   async count(options: IndexKeyRange & ReadOptions = {}): Promise<number> {
-    checkListing(options, readOptionNames, this.#reader.isStrict)
+    checkListing(options, readOptionNames)
     await this.#indexes.prepareRead(this.#index, options)
     if (this.#reader.raw instanceof RemoteTransaction) return countOf(this.range(options))
     const { limit = Number.MAX_SAFE_INTEGER } = options
-    return atFixedRevisions(this.#reader, (start) =>
-      this.#count({ ...readOptionsOf(options), ...entryRange(options), ...start }, limit),
+    return atFixedRevisions(this.#reader, () =>
+      this.#count({ ...readOptionsOf(options), ...entryRange(options) }, limit),
     )
   }
 
   /** Counts the entries that their records produce. A page needs no values if all its entries are trusted. */
   async #count(range: RangeOptions, limit: number): Promise<number> {
     const index = this.#index
-    const check = new EntryCheck(index, 'fixed')
+    const check = new EntryCheck(index)
     let count = 0
     let reader = this.#entries as RemoteReader
     for (let { cursor } = range, isKnown = true, expected = limit; count < limit; expected *= 2) {
@@ -92,7 +92,7 @@ export class IndexReader<Key, Value> {
         if (isKnown || check.admits(found.key, found.key.subarray(found.keyOffset), false, found.value)) {
           if (!isKnown) this.#indexes.noteMatch(index, found)
           if (++count === limit) return count
-        } else index.warnOfChange()
+        } else throw this.#indexes.noteChange(index)
       }
       cursor = page.cursor
       reader = page.reader
@@ -102,8 +102,10 @@ export class IndexReader<Key, Value> {
   }
 
   page(options: IndexKeyRange & ReadOptions & PageCursor = {}): Promise<TypedPage<Key, Value>> {
-    checkListing(options, [...readOptionNames, 'cursor'], this.#reader.isStrict)
-    return pageOf(entryRange(options), options, (range, limit) => this.#read(range, limit, options))
+    checkListing(options, [...readOptionNames, 'cursor'])
+    return pageOf(this.#index.listOf(options), entryRange(options), options, (range, limit) =>
+      this.#read(range, limit, options),
+    )
   }
 
   /** Reads the first entries of a range. One request nearly always has them all, and needs none of the steps of a scan. */
@@ -114,7 +116,9 @@ export class IndexReader<Key, Value> {
       const preparing = this.#indexes.prepareRead(this.#index, options)
       if (preparing !== undefined) await preparing
       const page = await reader.page({ ...readOptionsOf(options), ...range, limit })
-      const check = new EntryCheck(this.#index, 'fixed')
+      const checking = page.entries.length > 0 ? this.#reader.codecChecked() : undefined
+      if (checking !== undefined) await checking
+      const check = new EntryCheck(this.#index)
       for (const stored of page.entries as readonly Entry[] as readonly IndexEntry[]) {
         const entry = this.#admit(check, stored.key, stored.key.subarray(stored.keyOffset), stored, false)
         if (entry !== undefined) found.push([stored.key, entry])
@@ -143,7 +147,7 @@ export class IndexReader<Key, Value> {
     }
     // The stored bytes have the last word, since a copy lacks what only a program's own codec can make, such as a getter.
     if (check.admits(position, key, isOwn, bytes)) return this.#reader.decodeEntry(record)
-    if (!isOwn) this.#index.warnOfChange()
+    if (!isOwn) throw this.#indexes.noteChange(this.#index)
     return undefined
   }
 
@@ -155,10 +159,12 @@ export class IndexReader<Key, Value> {
     const tx = raw instanceof RemoteTransaction ? raw : undefined
     const { gte, lt, reverse } = range
     const interval = { gte: gte && toLatin1(gte), lt: lt && toLatin1(lt), reverse }
-    const rest = tx && orderOf(tx, index).starts.restOf(range)
+    const order = tx && orderOf(tx, index)
+    const places = order?.placesNow()
+    const rest = order?.starts.restOf(range)
     const storedRange = { ...readOptionsOf(options), ...(rest?.range ?? range) }
     const isEnough = ({ entries }: Page): boolean => {
-      const check = new EntryCheck(index, 'fixed')
+      const check = new EntryCheck(index)
       return (
         entries.length === limit &&
         (entries as IndexEntry[]).every(({ key, keyOffset, value }) =>
@@ -171,13 +177,16 @@ export class IndexReader<Key, Value> {
       entries instanceof RemoteTransaction
         ? storedIn(entries, storedRange, limit)
         : scan(entries, storedRange, limit, limit > pageEntriesMax ? undefined : isEnough)
-    const check = new EntryCheck(index, tx ? 'transaction' : this.#reader.isStrict ? 'fixed' : 'live')
+    const wasPlace = (entry: Uint8Array, key: Uint8Array): boolean => places!(toLatin1(entry), toLatin1(key))
+    const check = new EntryCheck(index, tx && { range, wasPlace })
     let count = 0
     for await (const found of tx ? withOwnWrites(tx, interval, stored, index) : stored) {
       const key = found.key.subarray((found as Entry as IndexEntry).keyOffset)
       const isOwn = tx?.writes.has(toLatin1(key)) === true
       if (found.revision > 0) rest?.note(found.key, isOwn)
       const record = isOwn ? tx?.ownEntry(toLatin1(key)) : found
+      const checking = this.#reader.codecChecked()
+      if (checking !== undefined) await checking
       const entry = record && this.#admit(check, found.key, key, record, isOwn)
       if (entry === undefined) continue
       yield [found.key, entry]

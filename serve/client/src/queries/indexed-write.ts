@@ -125,7 +125,9 @@ export function withEntries(
       for (const indexKey of [...before, ...after]) indexWeight += partWeight + indexKey.length
       return { ...index.identity, before, after }
     })
-    return { ...operation, indexed: { replaces: old?.revision ?? 0, updates } }
+    const indexed = { replaces: old?.revision ?? 0, updates }
+    indexes.assertUnchanged(indexed)
+    return { ...operation, indexed }
   })
   return { ...write, operations, hasClaims, indexWeight }
 }

@@ -1,12 +1,12 @@
 /** Counts, pages and clears the keys of a typed keyspace. */
 
-import { checkClearing, checkListing, clearAll, countOf, pageOf } from '@orbitkv/store/typed-queries'
+import { checkListing, clearAll, countOf, listOf, pageOf } from '@orbitkv/store/typed-queries'
 import { encodedBounds, type PageCursor, type TypedPage, type TypedRange } from '@orbitkv/store/typed-rules'
 import { writeAtomically } from '../atomic-write.ts'
 import { deleteOperation, toBytes } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
 import { fixedScansMax } from '../limits.ts'
-import type { RangeOptions, ReadOptions } from '../types.ts'
+import type { ReadOptions } from '../types.ts'
 import { RemoteWriter } from '../writer.ts'
 
 export const readOptionNames: readonly string[] = ['timeout', 'signal', 'consistency', 'session']
@@ -19,34 +19,27 @@ export function count<Key, Value>(
   reader: TypedReader<Key, Value>,
   options: TypedRange<Key> & ReadOptions = {},
 ): Promise<number> {
-  checkListing(options, readOptionNames, reader.isStrict)
-  return atFixedRevisions(reader, (start) => countOf(keysOf(reader, { ...options, ...start })))
+  checkListing(options, readOptionNames)
+  return atFixedRevisions(reader, () => countOf(keysOf(reader, options)))
 }
 
-/**
- * Gives `scan` the cursor that reads each shard at one revision, so that it meets each record once. If the server
- * cannot keep those revisions, the last attempt reads each page from the present state. The ranges of a
- * strict client fix their own revisions, so its last attempt can fail too.
- */
+/** Starts `scan` again, a few times, if the server has not kept the revisions that its range reads. */
 export async function atFixedRevisions<Result>(
-  { raw, isStrict }: Pick<TypedReader<unknown, unknown>, 'raw' | 'isStrict'>,
-  scan: (start: Pick<RangeOptions, 'cursor'>) => Promise<Result>,
+  { raw }: Pick<TypedReader<unknown, unknown>, 'raw'>,
+  scan: () => Promise<Result>,
 ): Promise<Result> {
   for (let attempt = 0; attempt < fixedScansMax && raw instanceof RemoteWriter; attempt++) {
     try {
-      return await scan(isStrict ? {} : { cursor: 'fixed' })
+      return await scan()
     } catch (error) {
-      const { code } = Object(error)
-      // An older server does not know that cursor.
-      if (code === 'kv.bad_token') break
-      if (!/\.(compacted|not_yet|cross_shard)$/.test(code)) throw error
+      if (!/\.(compacted|not_yet|cross_shard)$/.test(Object(error).code)) throw error
     }
   }
-  return scan({})
+  return scan()
 }
 
 export function clear<Key, Value>(reader: TypedReader<Key, Value>, options: TypedRange<Key> = {}): Promise<number> {
-  checkClearing(options, reader.isStrict)
+  checkListing(options)
   const { remote, keyspace } = reader.declaration
   return clearAll(keysOf(reader, { ...options, consistency: 'strong' }), (keys) =>
     writeAtomically(
@@ -61,10 +54,12 @@ export function page<Key, Value>(
   reader: TypedReader<Key, Value>,
   options: TypedRange<Key> & ReadOptions & PageCursor = {},
 ): Promise<TypedPage<Key, Value>> {
-  checkListing(options, [...readOptionNames, 'cursor'], reader.isStrict)
+  checkListing(options, [...readOptionNames, 'cursor'])
   const whole = { ...encodedBounds(reader.codecs.key, options, toBytes), reverse: options.reverse === true }
-  return pageOf(whole, options, async function* (range, limit) {
+  return pageOf(listOf(reader.name, options, whole), whole, options, async function* (range, limit) {
     for await (const entry of reader.raw.range({ ...readOptionsOf(options), ...range, limit })) {
+      const checking = reader.codecChecked()
+      if (checking !== undefined) await checking
       yield [entry.key, reader.decodeEntry(entry)]
     }
   })

@@ -135,8 +135,8 @@ async function send(
 
 function resultOf({ handle, key, change, unsent }: QueuedMerge, replaced: Replaced): unknown {
   if (unsent && unsent.from === (replaced && toLatin1(replaced.value))) return unsent.value
-  const decodeAgain = replaced ? (): unknown => handle.decodeValue(key, bytesFrom(replaced.value)) : undefined
-  const made = merged(change, decodeAgain?.(), { keyspace: handle.name, key, isStrict: handle.isStrict, decodeAgain })
+  const before = replaced ? handle.decodeValue(key, bytesFrom(replaced.value)) : undefined
+  const made = merged(change, before, handle.name, key)
   return made === undefined ? made : handle.validated(key, made)
 }
 

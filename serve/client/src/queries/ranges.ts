@@ -39,7 +39,7 @@ export async function* scan(
 }
 
 /**
- * Fetches the next page of a range. A strict client fixes the revisions with the first page, unless that page is all that
+ * Fetches the next page of a range. It fixes the revisions with the first page, unless that page is all that
  * its caller needs, which spares the server a hold.
  */
 export async function pageOfRange(
@@ -49,8 +49,7 @@ export async function pageOfRange(
 ): Promise<PageOfRange> {
   const { remote, scope } = reader
   const { cursor } = options
-  if (!remote.transport.isStrict || scope.snapshot !== undefined || isFixed(cursor))
-    return { ...(await reader.page(options)), reader }
+  if (scope.snapshot !== undefined || isFixed(cursor)) return { ...(await reader.page(options)), reader }
   const first = isEnough && (await reader.page(options))
   if (first && (first.cursor === undefined || isEnough(first))) return { ...first, reader }
   const page = await reader

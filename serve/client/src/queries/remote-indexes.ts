@@ -64,6 +64,8 @@ export class RemoteIndexes {
   readonly rebuilds: Map<string, Promise<void>> = new Map()
   /** The ids of the indexes that the server has recorded with another source text. Their entries may be stale. */
   readonly #unconfirmed = new Set<string>()
+  /** The ids of the indexes whose functions have been found not to produce the stored entries. */
+  readonly #changed = new Set<string>()
   /** The names of the entries of those indexes that counts have found to match their records. */
   readonly #matched = new Set<string>()
   readonly #byName = new Map<string, [definition: object, index: DeclaredIndex]>()
@@ -102,6 +104,7 @@ export class RemoteIndexes {
    * that build having begun earlier, so the reads of a deferred index wait for it, up to their timeout.
    */
   prepareRead(index: DeclaredIndex, options: ReadOptions): Promise<void> | undefined {
+    if (this.#changed.has(index.id)) throw index.changed()
     return this.#isPrepared && !this.#deferred.has(index.id) ? undefined : this.#prepareRead(index, options)
   }
 
@@ -153,6 +156,21 @@ export class RemoteIndexes {
     }
   }
 
+  /** Returns the error with which look-ups and new unique values fail from now on. */
+  noteChange(index: DeclaredIndex): Error {
+    this.#changed.add(index.id)
+    return index.changed()
+  }
+
+  /** Refuses a new value of a unique index in which a duplicate might not be found. */
+  assertUnchanged(indexed: PackedIndexing | undefined): void {
+    if (this.#changed.size === 0) return
+    for (const { name, before, after } of indexed?.updates ?? []) {
+      const index = this.named(name)
+      if (index.identity.unique && this.#changed.has(index.id) && mayAddKeys(before, after)) throw index.changed()
+    }
+  }
+
   /** Whether an entry can be counted without its record's value. */
   isTrusted(index: DeclaredIndex, entry: Entry): boolean {
     return !this.#unconfirmed.has(index.id) || this.#matched.has(nameOf(index, entry))
@@ -190,6 +208,7 @@ export class RemoteIndexes {
     await this.#send({ action: 'drop', name })
     this.declaration.indexes.delete(name)
     this.#found.clear()
+    this.#changed.clear()
     this.#prepared.clear()
   }
 
@@ -245,20 +264,24 @@ export class RemoteIndexes {
     try {
       for await (const [records] of this.#steps(index, range)) {
         const { shards } = await this.#send({ action: 'check', index: referenceOf(index), records })
-        if (shards.some(({ lacksEntries }) => lacksEntries)) return index.warnOfChange()
+        if (shards.some(({ lacksEntries }) => lacksEntries)) throw this.noteChange(index)
       }
-      const check = new EntryCheck(index, 'fixed')
+      const check = new EntryCheck(index)
       for await (const found of this.#entriesOf(index).range({ ...range, ...strong })) {
         const key = found.key.subarray((found as Entry as IndexEntry).keyOffset)
-        if (!check.admits(found.key, key, false, found.value)) return index.warnOfChange()
+        if (!check.admits(found.key, key, false, found.value)) throw this.noteChange(index)
       }
     } catch (error) {
-      if (hasCode(error, 'store.index_failed')) return index.warnOfChange()
+      if (hasCode(error, 'store.index_failed')) throw this.noteChange(index)
       throw error
     }
-    if (!isFull) return
+    if (!isFull) {
+      if (this.#changed.has(index.id)) throw index.changed()
+      return
+    }
     await this.#send({ action: 'finish', index: referenceOf(index), source: index.source })
     this.#unconfirmed.delete(index.id)
+    this.#changed.delete(index.id)
   }
 
   async #build(index: DeclaredIndex, copies: readonly (StoredIndex | undefined)[]): Promise<void> {

@@ -12,7 +12,7 @@ import { scan } from './ranges.ts'
 export async function* rangeIn(tx: RemoteTransaction, options: RangeOptions): AsyncIterable<Entry<ReadBytes>> {
   checkInteger('limit', options.limit, 0)
   refuseOption(options, 'cursor', 'a transaction has no pages')
-  checkNames(options, 'range', tx.isStrict)
+  checkNames(options, 'range')
   const { limit = Infinity, ...unlimited } = options
   if (limit === 0) return
   let count = 0

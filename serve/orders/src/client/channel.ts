@@ -39,7 +39,9 @@ export class Channel {
 
   constructor(urls: string | readonly string[], options: ConnectOrdersOptions) {
     assertFields(options, 'connect')
-    checkOrderOptions(options, 'connectOrders', options.strict === true)
+    checkOrderOptions(options, 'connectOrders')
+    if (options.strict !== undefined && options.strict !== true)
+      throw ordersErrors.bad_request({ field: 'strict', expected: 'left out, because every client is strict' })
     this.#urls = [urls].flat()
     this.#options = options
     this.#timeoutMs = options.timeout ?? 30 * second

@@ -44,7 +44,7 @@ export async function connectOrders(
 ): Promise<RemoteOrders> {
   const channel = new Channel(urls, options)
   await channel.open()
-  return remoteOrders(new Calls(channel, options.strict === true))
+  return remoteOrders(new Calls(channel))
 }
 
 function remoteOrders(calls: Calls): ConnectedOrders {
@@ -63,7 +63,7 @@ function remoteOrders(calls: Calls): ConnectedOrders {
     executeOne: (command) => calls.single(command?.type, command),
     async execute(commands, options) {
       const { atomic = false } = requestOf(methods.execute.request, 'execute', options)
-      checkOrderOptions(options, 'execute', calls.isStrict)
+      checkOrderOptions(options, 'execute')
       if (!Array.isArray(commands) || commands.length > limits.batchCommandsMax)
         throw badRequest('commands', `an array of at most ${limits.batchCommandsMax} commands`)
       return calls.run(() => calls.execute(commands.slice(), atomic))
@@ -109,7 +109,7 @@ function remoteOrders(calls: Calls): ConnectedOrders {
     resume: async (instrument) => void (await calls.send(methods.resumeInstrument, named(instrument), idempotent)),
     retire: async (instrument) => void (await calls.send(methods.retireInstrument, named(instrument), idempotent)),
     async rules(instrument, options) {
-      checkOrderOptions(options, 'a query of orders', calls.isStrict)
+      checkOrderOptions(options, 'a query of orders')
       try {
         return present<InstrumentRules>(await calls.send(methods.getRules, named(instrument)))
       } catch (error) {
@@ -146,7 +146,6 @@ const named = (instrument: string) => requestOf(methods.getRules.request, 'depth
 
 /** Batches single commands, sends calls in the order in which they were made, and keeps track of them for `close`. */
 class Calls {
-  readonly isStrict: boolean
   readonly #channel: Channel
   readonly #singles = new CallBatcher(
     (commands) => this.#track(this.#executeSingles(commands)),
@@ -155,8 +154,7 @@ class Calls {
   readonly #running = new Set<Promise<unknown>>()
   #closing: Promise<void> | undefined
 
-  constructor(channel: Channel, isStrict: boolean) {
-    this.isStrict = isStrict
+  constructor(channel: Channel) {
     this.#channel = channel
   }
 
@@ -193,7 +191,7 @@ class Calls {
   }
 
   isEventual(options: ReadOptions | undefined): boolean {
-    checkOrderOptions(options, 'a query of orders', this.isStrict)
+    checkOrderOptions(options, 'a query of orders')
     return options?.consistency === 'eventual'
   }
 
@@ -201,7 +199,7 @@ class Calls {
     const refused = new Map<number, Result>()
     const sent = commands.flatMap((command, index) => {
       try {
-        if (this.isStrict) assertReportFields(command)
+        assertReportFields(command)
         return commandOf(command)
       } catch (error) {
         const plain = toPlainError(error)
@@ -230,7 +228,7 @@ class Calls {
   }
 
   async *pages(query: EventQuery, options: StreamOptions = {}): AsyncGenerator<EventPage> {
-    checkOrderOptions(options, 'a feed of orders', this.isStrict)
+    checkOrderOptions(options, 'a feed of orders')
     const { signal } = options
     this.#begin()
     let request = requestOf(methods.watchEvents.request, 'events', query)
@@ -242,7 +240,7 @@ class Calls {
 
   /** A new connection starts with all the best levels. The levels that it lacks are then reported as removed. */
   async *depthChanges(query: DepthQuery, options: StreamOptions = {}): AsyncGenerator<Depth> {
-    checkOrderOptions(options, 'a feed of orders', this.isStrict)
+    checkOrderOptions(options, 'a feed of orders')
     const { signal } = options
     this.#begin()
     const request = requestOf(methods.watchDepth.request, 'depth', query)

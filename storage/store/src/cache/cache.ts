@@ -110,21 +110,6 @@ export class Cache {
   /** The bucket where the next sweep starts. */
   #sweepBucket = 0
 
-  // The aliases below keep the released method names, which subclasses of `EngineStore` can call through its protected
-  // `cache` field.
-  /** @deprecated Use `recordRead`. */
-  readonly noteRead = this.recordRead
-  /** @deprecated Use `assertCapacityFor`. */
-  readonly assertRoomFor = this.assertCapacityFor
-  /** @deprecated Use `hasCapacityFor`. */
-  readonly hasRoomFor = this.hasCapacityFor
-  /** @deprecated Use `recordWrite`. */
-  readonly noteWritten = this.recordWrite
-  /** @deprecated Use `recordExisting`. */
-  readonly noteStored = this.recordExisting
-  /** @deprecated Use `recordEviction`. */
-  readonly noteEviction = this.recordEviction
-
   constructor(options: CacheOptions) {
     this.#options = options
     for (const keyspace of options.keyspaces) {

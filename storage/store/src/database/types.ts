@@ -144,7 +144,7 @@ export interface OrbitKeyspace<Value, Key = string, IndexName extends string = s
 }
 
 export interface OrbitTransactOptions {
-  /** The maximum number of times to run the function. Default: 10. */
+  /** The maximum number of times to run the function. Default: 10 embedded, and 100 through a client. */
   readonly attempts?: number
   /** Forbids writes. The function then reads one snapshot, and has no limit on its reads. */
   readonly readOnly?: boolean
@@ -163,7 +163,7 @@ export interface OrbitLeases extends Sealed<'leases'> {
   timeLeft(id: number): Promise<number | undefined>
 }
 
-/** A strict database with the same calls in a directory, on a server and on a cluster. */
+/** A database with the same calls in a directory, on a server and on a cluster. */
 export interface OrbitDatabase extends AsyncDisposable, Sealed<'database'> {
   /**
    * Opens a keyspace, and declares its indexes. The type of its values comes from `schema`, from `value`, or from the

@@ -4,7 +4,15 @@
  */
 
 import type { TupleElement } from '@orbitkv/codecs'
-import type { Bounds, IndexOptions, KeepExpiryOption, KeyspaceOptions, TypedEntry, TypedRange } from './codec-types.ts'
+import type {
+  Bounds,
+  IndexOptions,
+  KeepExpiryOption,
+  KeyspaceEntry,
+  KeyspaceOptions,
+  TypedEntry,
+  TypedRange,
+} from './codec-types.ts'
 
 /** The result of a read, which only the embedded store has at once. Always await it: a promise counts as true. */
 export type Awaitable<Value> = Value | Promise<Value>
@@ -33,9 +41,15 @@ export interface KeyspaceDefinition<Key, Value, IndexName extends string = never
   readonly indexes?: Readonly<Record<IndexName, KeyspaceIndex<Key, Value>>>
 }
 
+/** A definition that may leave out the codecs. */
+export interface PartialDefinition<Value, Key = string, IndexName extends string = string>
+  extends Partial<Omit<KeyspaceOptions<Key, Value>, 'indexes'>> {
+  readonly indexes?: Readonly<Record<IndexName, KeyspaceIndex<NoInfer<Key>, NoInfer<Value>>>>
+}
+
 export interface TypedPage<Key, Value> {
   readonly entries: TypedEntry<Key, Value>[]
-  /** Pass it as `cursor`, with the same range, to fetch the next page. It is undefined on the last page. */
+  /** Pass it as `cursor`, with the same prefix and direction, to fetch the next page. It is undefined on the last page. */
   readonly cursor: string | undefined
 }
 
@@ -83,7 +97,11 @@ export interface DatabaseReads<Key, Value, StoredKey = Key> {
   rangeAsync(options?: TypedRange<Key>): AsyncIterable<TypedEntry<StoredKey, Value>>
 }
 
-export interface DatabaseKeyspaceReads<Key, Value, IndexName> extends DatabaseReads<Key, Value> {
+export interface DatabaseKeyspaceReads<Key, Value, IndexName>
+  extends DatabaseReads<Key, Value>,
+    Listing<Key, Value, TypedRange<Key>> {
+  /** The value with its revision and expiry, or undefined if the key does not exist. */
+  getEntry(key: Key): Awaitable<KeyspaceEntry<Key, Value> | undefined>
   /** Returns a reader of a declared index. */
   index(name: IndexName): DatabaseIndexReads<Key, Value>
 }
@@ -161,9 +179,8 @@ export interface KeyspaceWatch<Key, Value> extends AsyncIterableIterator<Keyspac
 }
 
 export interface DatabaseKeyspace<Key, Value, IndexName extends string = never>
-  extends DatabaseReads<Key, Value>,
-    DatabaseWrites<Key, Value, KeyLifetime & KeepExpiryOption>,
-    Listing<Key, Value, TypedRange<Key>> {
+  extends DatabaseKeyspaceReads<Key, Value, IndexName>,
+    DatabaseWrites<Key, Value, KeyLifetime & KeepExpiryOption> {
   readonly name: string
   /** Returns a reader of a declared index. */
   index(name: IndexName): DatabaseIndex<Key, Value>
@@ -194,7 +211,12 @@ export interface Database extends DatabaseReads<RawData, Uint8Array, Uint8Array>
   /** Opens a typed keyspace, and declares its indexes. */
   keyspace<Key, Value, IndexName extends string = never>(
     name: string,
-    definition: KeyspaceDefinition<Key, Value, IndexName>,
+    options: KeyspaceDefinition<Key, Value, IndexName>,
+  ): DatabaseKeyspace<Key, Value, IndexName>
+  /** Opens a keyspace whose codecs default to `utf8` and `structured()`. The first type argument is that of the values. */
+  keyspace<Value = unknown, Key = string, IndexName extends string = string>(
+    name: string,
+    options?: PartialDefinition<Value, Key, IndexName>,
   ): DatabaseKeyspace<Key, Value, IndexName>
   /** Starts a batch of writes. */
   batch(): DatabaseBatch

@@ -6,13 +6,14 @@
  * primary key. No tuple element starts with zero, so the separator is unambiguous.
  */
 
-import { hasCode, isDate, messageOf, warnOnce } from '@orbitkv/base'
+import { hasCode, isDate, messageOf } from '@orbitkv/base'
 import { toLatin1 } from '@orbitkv/bytes/portable'
 import { encodeTuple, type TupleElement, tuplesEnd } from '@orbitkv/codecs'
 import { indexErrors } from '../index-errors.ts'
 import { checkOptions } from '../options.ts'
 import type { IndexKey, IndexKeyRange, KeyspaceDefinition, KeyspaceIndex } from './database-types.ts'
 import { entriesPerRecordMax, entryBytesMax } from './limits.ts'
+import { hashOf } from './listing.ts'
 import { shown } from './schema.ts'
 import { checkBounds, checkLimit } from './typed-rules.ts'
 
@@ -87,15 +88,19 @@ export class DeclaredIndex {
     return shown(this.#codecs.key.decode(key, 0, key.length))
   }
 
-  warnOfMove(): void {
-    const problem = `a range of the index ${this.identity.name} of ${this.#keyspace} met a record again because it moved`
-    warnOnce('ORBIT_INDEX_MOVED', `${problem}; collect the range first, or read it at a snapshot`)
+  /** The error for an index whose entries this function does not produce. */
+  changed(): Error {
+    const { name, version } = this.identity
+    return indexErrors.index_changed({ keyspace: this.#keyspace, index: name, version: version + 1 })
   }
 
-  warnOfChange(): void {
-    const { name, version } = this.identity
-    const problem = `the index ${name} of ${this.#keyspace} was built with another function`
-    warnOnce('ORBIT_INDEX_CHANGED', `${problem}; declare it with version: ${version + 1} to rebuild it`)
+  /** What a cursor of a page of this index belongs to. */
+  listOf({ prefix }: IndexKeyRange): string {
+    return JSON.stringify([
+      this.#keyspace,
+      this.identity.name,
+      prefix === undefined || toLatin1(encodeIndexKey(prefix)),
+    ])
   }
 }
 
@@ -161,15 +166,22 @@ export function entryRange(options: IndexKeyRange): EntryRange {
   return {
     reverse,
     ...(gte !== undefined && { gte: encodeIndexKey(gte) }),
+    ...(gt === undefined && afterNulls(gte, lt === undefined ? lte : lt)),
     ...(gt !== undefined && { gte: tuplesEnd(encodeIndexKey(gt)) }),
     ...(lt !== undefined && { lt: encodeIndexKey(lt) }),
     ...(lte !== undefined && { lt: tuplesEnd(encodeIndexKey(lte)) }),
   }
 }
 
-/** FNV-1a. */
-function hashOf(text: string): number {
-  let hash = 0x811c9dc5
-  for (let at = 0; at < text.length; at++) hash = Math.imul(hash ^ text.charCodeAt(at), 0x01000193)
-  return hash >>> 0
+/**
+ * Null sorts first, but is not less than anything, as in SQL. So if only the upper bound compares an element, as in
+ * `{ lt: now }` or `{ gte: [user], lt: [user, now] }`, the range starts after the keys in which that element is null.
+ */
+function afterNulls(gte: IndexKey | undefined, upper: IndexKey | undefined): { gte: Uint8Array } | undefined {
+  if (upper === undefined) return undefined
+  const [lower, elements] = [gte === undefined ? [] : gte, upper].map((by) => (Array.isArray(by) ? by : [by]))
+  const isOpen = lower.length < elements.length && elements[lower.length] !== null
+  if (!isOpen || toLatin1(encodeIndexKey(lower)) !== toLatin1(encodeIndexKey(elements.slice(0, lower.length))))
+    return undefined
+  return { gte: tuplesEnd(encodeIndexKey([...lower, null])) }
 }

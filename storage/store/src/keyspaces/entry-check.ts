@@ -1,29 +1,29 @@
 /**
- * Checks the entries of one index range against their records, for the store and for the client. A live range also meets
- * a record again if a write moves it ahead, which is seldom what a loop intends.
+ * Checks the entries of one index range against their records, for the store and for the client.
  *
- * Invariant: a transaction's range meets a record only at the entries that the record had when the range first met it. A
- * record that the transaction has written has both stored entries and new ones, and a loop can move it from one to the other.
+ * Invariant: a transaction's range meets a record at the places that the record had when the range began, unless the
+ * transaction has since deleted it or moved it out of the range.
  */
 
 import { toLatin1 } from '@orbitkv/bytes/portable'
 import type { DeclaredIndex } from './declared-index.ts'
-import { entryOverheadBytes, rememberedBytesMax } from './limits.ts'
+import type { ByteRange } from './listing.ts'
 
-/** What a range reads. A `fixed` state does not change under it. */
-export type RangeSource = 'fixed' | 'live' | 'transaction'
+/** A range in a transaction. */
+export interface OwnRange {
+  /** It has no bounds but `gte` and `lt`. */
+  readonly range: ByteRange
+  /** Whether an entry was a place of its record when the range began, given the transaction's writes up to then. */
+  readonly wasPlace: (entry: Uint8Array, key: Uint8Array) => boolean
+}
 
 export class EntryCheck {
   readonly #index: DeclaredIndex
-  readonly #source: RangeSource
-  /** The index keys that each record had when the range first met it. */
-  readonly #met = new Map<string, readonly string[]>()
-  #bytesLeft: number
+  readonly #own: OwnRange | undefined
 
-  constructor(index: DeclaredIndex, source: RangeSource) {
+  constructor(index: DeclaredIndex, own?: OwnRange) {
     this.#index = index
-    this.#source = source
-    this.#bytesLeft = source === 'live' ? rememberedBytesMax : 0
+    this.#own = own
   }
 
   /** Whether the range returns the entry. `isOwn` says that the range's transaction has written the record. `keysOf` describes `copy`. */
@@ -38,24 +38,15 @@ export class EntryCheck {
   ): boolean {
     const made = this.#index.keysOf(key, bytes, offset, length, copy)
     const end = entry.length - key.length - 1
-    if (!made.some((one) => one.length === end && startsWith(entry, one))) return false
-    if (this.#source === 'fixed') return true
-    const indexKeys = made.map(toLatin1)
-    const position = toLatin1(entry)
-    const indexKey = position.slice(0, end)
-    const name = position.slice(indexKey.length)
-    const earlier = this.#met.get(name)
-    if (earlier?.includes(indexKey) === false) {
-      if (this.#source === 'transaction') return false
-      this.#index.warnOfMove()
-    }
-    // The limits of a transaction bound the number of its own records.
-    if (earlier === undefined && (isOwn || this.#bytesLeft > 0)) {
-      this.#met.set(name, indexKeys)
-      for (const one of indexKeys) this.#bytesLeft -= one.length + position.length + entryOverheadBytes
-    }
-    return true
+    const isMade = made.some((one) => one.length === end && startsWith(entry, one))
+    if (this.#own === undefined || !isOwn) return isMade
+    const { range, wasPlace } = this.#own
+    return wasPlace(entry, key) && (isMade || made.some((one) => isWithin(`${toLatin1(one)}\0${toLatin1(key)}`, range)))
   }
+}
+
+function isWithin(position: string, { gte, lt }: ByteRange): boolean {
+  return (gte === undefined || position >= toLatin1(gte)) && (lt === undefined || position < toLatin1(lt))
 }
 
 function startsWith(bytes: Uint8Array, prefix: Uint8Array): boolean {

@@ -109,13 +109,14 @@ export class IndexBuilder {
     if (index.failure !== undefined) throw index.failure
     await index.checking
     this.#host.assertOpen()
+    index.assertUnchanged()
     if (index.record.builtAt === undefined) {
       throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: index.record.name })
     }
   }
 
   /**
-   * Warns if the index has other entries than its declared function produces. The writer compares all of them if the
+   * Notes if the index has other entries than its declared function produces. The writer compares all of them if the
    * function's source has changed. Otherwise a sample is compared, because a function that it calls may have changed.
    */
   async check(keyspace: NamedKeyspace, index: StoreIndex, isWriter: boolean, refresh?: () => void): Promise<void> {
@@ -139,7 +140,7 @@ export class IndexBuilder {
         else {
           // A reader may not have noticed yet that the writer has dropped the index.
           refresh?.()
-          if (isWanted()) declared.warnOfChange()
+          if (isWanted()) index.mismatchedSource = source
           return
         }
       }
@@ -149,7 +150,7 @@ export class IndexBuilder {
       await this.#host.settle({ durability: 'interval' })
     } catch (error) {
       // The function that built the index accepted every record.
-      if (hasCode(error, 'store.index_failed')) declared.warnOfChange()
+      if (hasCode(error, 'store.index_failed')) index.mismatchedSource = source
       // The program's own calls report a damaged or full store, and the next open checks again.
       if (!(error instanceof OrbitError)) throw error
     }

@@ -96,7 +96,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
   }
 
   get(by: IndexKey, ignored?: never): TypedEntry<Key, Value> | undefined {
-    checkOptionNames(ignored, [], 'get', this.reading.isStrict)
+    checkOptionNames(ignored, [], 'get')
     for (const entry of this.#entries(exactly(by), 1)) return entry
     return undefined
   }
@@ -107,7 +107,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
   }
 
   #limitOf(options: IndexKeyRange): number {
-    checkKnownOptions(options, optionNames.range, 'range', this.reading.isStrict)
+    checkKnownOptions(options, optionNames.range, 'range')
     return options.limit ?? Number.POSITIVE_INFINITY
   }
 
@@ -116,12 +116,12 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     return undefined
   }
 
-  protected newCheck(limit: number, { at }: State): EntryCheck {
-    return new EntryCheck(this.storeIndex.functions, limit > 1 && at === published ? 'live' : 'fixed')
+  protected newCheck(_range: Range): EntryCheck {
+    return new EntryCheck(this.storeIndex.functions)
   }
 
   async getAsync(by: IndexKey, ignored?: never): Promise<TypedEntry<Key, Value> | undefined> {
-    checkOptionNames(ignored, [], 'getAsync', this.reading.isStrict)
+    checkOptionNames(ignored, [], 'getAsync')
     const range = exactly(by)
     const cached = this.entriesInMemory(range, 1)
     if (cached !== undefined) return cached[0]?.[1]
@@ -135,13 +135,14 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
   }
 
   async count(options: IndexKeyRange = {}): Promise<number> {
-    checkListing(options, [], this.reading.isStrict)
+    checkListing(options, [])
     return countOf(this.rangeAsync(options))
   }
 
   async page(options: IndexKeyRange & PageCursor = {}): Promise<TypedPage<Key, Value>> {
-    checkListing(options, ['cursor'], this.reading.isStrict)
+    checkListing(options, ['cursor'])
     return pageOf(
+      this.storeIndex.functions.listOf(options),
       entryRange(options),
       options,
       (range, limit) =>
@@ -157,7 +158,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     if (left === 0) return
     const state = stateOfRange(this.reading.state)
     try {
-      const check = this.newCheck(limit, state)
+      const check = this.newCheck(range)
       const { id } = this.storeIndex.record
       let startedMs = meter.begin()
       for (const { entry, key } of this.#found(range, state)) {
@@ -193,7 +194,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     const { engine, keyspace, state } = this.reading
     const entries = readInMemory(() => {
       this.assertReadable()
-      const check = new EntryCheck(this.storeIndex.functions, 'fixed')
+      const check = new EntryCheck(this.storeIndex.functions)
       const entries: Positioned<Key, Value>[] = []
       let visited = 0
       for (const stored of engine.range(this.storeIndex.record.id, { ...range, at: state.at })) {
@@ -219,7 +220,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     if (left === 0) return
     const state = stateOfRange(this.reading.state)
     try {
-      const check = this.newCheck(limit, state)
+      const check = this.newCheck(range)
       for await (const { entry, key } of this.#foundAsync(range, state)) {
         const record = await engine.getAsync(keyspace.record.id, key, state.at)
         this.assertReadable(noKeyspace, state)
@@ -282,6 +283,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
       throw failure ?? storeErrors.index_building({ ...details, state: 'was dropped; to rebuild it' })
     if (!keyspace.indexes.includes(this.storeIndex)) throw storeErrors.no_such_index(details)
     if (failure !== undefined) throw failure
+    this.storeIndex.assertUnchanged()
     if (record.builtAt === undefined) {
       const unmatched = 'is missing or declared differently in the writer; once they agree'
       throw storeErrors.index_building({ ...details, state: record.id === noKeyspace ? unmatched : 'is being built' })
@@ -300,7 +302,7 @@ export class StoreIndexReader<Key, Value> extends EntryReader<Key, Value> implem
   }
 
   override async count(options: IndexKeyRange = {}): Promise<number> {
-    checkListing(options, [], this.reading.isStrict)
+    checkListing(options, [])
     const range = entryRange(options)
     return countAtOneRevision(this.reading.state, (at) => this.#count(range, options.limit, at))
   }

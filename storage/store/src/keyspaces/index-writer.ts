@@ -124,6 +124,7 @@ export class IndexWriter {
     const keys = new Map<string, Uint8Array>()
     for (const { index, entry, key, isPut } of this.#entries.values()) {
       if (!isPut || !index.record.unique || index.declared === undefined) continue
+      index.assertUnchanged()
       const indexKey = indexKeyOf(entry, key)
       const name = nameOf(index.record.id, indexKey)
       // Look for another primary key with the same index key, first in this batch and then among the stored entries.

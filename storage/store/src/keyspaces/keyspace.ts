@@ -19,8 +19,8 @@ import {
 import { StoreBatch } from '../batch.ts'
 import { storeErrors } from '../errors.ts'
 import { kept } from '../kept-expiry.ts'
-import { checkFunction, checkKnownOptions, checkOptionNames, keepsExpiry, optionNames } from '../options.ts'
-import { toBytes } from '../reader.ts'
+import { checkFunction, checkKnownOptions, checkOptionNames, optionNames } from '../options.ts'
+import { toBytes, toCopiedBytes } from '../reader.ts'
 import { StoreSnapshot } from '../snapshot.ts'
 import { expectedRevision } from '../transactions/condition.ts'
 import { StoreTransaction } from '../transactions/transaction.ts'
@@ -39,7 +39,7 @@ import type {
 import { DeclaredIndex } from './declared-index.ts'
 import { StoreIndexReader } from './index-reader.ts'
 import type { KeyspaceHost, Keyspaces, NamedKeyspace } from './keyspaces.ts'
-import { checkClearing, clearAll } from './listing.ts'
+import { checkListing, clearAll } from './listing.ts'
 import { declaredIndex, decodedValue, isExpired, type State, stateNow } from './reading.ts'
 import { validated } from './schema.ts'
 import { checkKeyspace, checkValueCodec, encodedValue, merged, sumOf } from './typed-codec.ts'
@@ -92,7 +92,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   ) {
     const { host } = keyspaces
     keyspaces.assertReadable()
-    checkKeyspace(name, given, host.isStrict)
+    checkKeyspace(name, given)
     const options = {
       key: isolated(given.key),
       value: isolated(given.value),
@@ -101,17 +101,27 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     const indexes = Object.entries<KeyspaceIndex<Key, Value>>(given.indexes ?? {})
     const declared = indexes.map(([indexName, index]) => new DeclaredIndex(name, options, indexName, index))
     const keyspace = keyspaces.open(name, options.key.name, declared)
-    checkValueCodec(name, keyspace.record.valueCodec, options.value.name)
+    let checked: string | undefined
+    // Another handle or process may be the first to write the keyspace.
+    const checkCodec = (): void => {
+      const { valueCodec } = keyspace.record
+      if (valueCodec === checked) return
+      checkValueCodec(name, valueCodec, options.value.name)
+      checked = valueCodec
+    }
+    checkCodec()
     const state = stateNow({
       now: () => host.now(),
-      assertReadable: () => keyspaces.assertReadable(),
+      assertReadable() {
+        keyspaces.assertReadable()
+        checkCodec()
+      },
       pin: () => host.history.pin(host.engine.publishedRevision, 'snapshot', 'count'),
-      hold: host.isStrict ? (live) => host.history.ranges.hold(live) : undefined,
+      hold: (live) => host.history.ranges.hold(live),
     })
     super({
       engine: host.engine,
       meter: host.meter,
-      isStrict: host.isStrict,
       state,
       keyspace,
       codecs: options,
@@ -130,7 +140,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     if (!(snapshot instanceof StoreSnapshot) || !snapshot.belongsTo(this.#host.engine)) {
       throw storeErrors.bad_argument({ name: 'snapshot', expected: 'a snapshot of this store', found: typeof snapshot })
     }
-    this.#keyspaces.assertReadable()
+    this.reading.state.assertReadable()
     const state = { at: snapshot.revision, now: () => snapshot.now(), assertReadable: () => snapshot.assertReadable() }
     return new StateReader({ ...this.reading, state })
   }
@@ -139,7 +149,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     if (!(tx instanceof StoreTransaction) || !tx.belongsTo(this.#host.engine)) {
       throw storeErrors.bad_argument({ name: 'tx', expected: 'a transaction of this store', found: typeof tx })
     }
-    this.#keyspaces.assertReadable()
+    this.reading.state.assertReadable()
     return new TypedTransaction(this.reading, tx, this.#changes)
   }
 
@@ -150,7 +160,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   // ---- writing
 
   async clear(options: TypedRange<Key> = {}): Promise<number> {
-    checkClearing(options, this.#host.isStrict)
+    checkListing(options)
     const deletion = (key: Uint8Array): Change => deleteChange(this.#keyspace.record.id, key)
     return clearAll(
       this.scan(() => this.toRange(options), copyKey),
@@ -159,14 +169,14 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   }
 
   async put(key: Key, value: Value, options: KeyspacePutOptions = {}): Promise<number> {
-    checkKnownOptions(options, writeOptionNames.typedPut, 'put', this.#host.isStrict)
+    checkKnownOptions(options, writeOptionNames.typedPut, 'put')
     const change = this.#changes.put(key, value, options)
     return this.#host.commit([change], options, expectedRevision(options))
   }
 
   async delete(key: Key, options: DeleteOptions = {}): Promise<boolean> {
     this.#keyspaces.assertReadable()
-    checkKnownOptions(options, writeOptionNames.delete, 'delete', this.#host.isStrict)
+    checkKnownOptions(options, writeOptionNames.delete, 'delete')
     return this.#host.remove(this.#deleteChange(key), options)
   }
 
@@ -176,7 +186,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     if (shared !== undefined && !(shared instanceof StoreBatch && shared.belongsTo(engine))) {
       throw storeErrors.bad_argument({ name: 'batch', expected: 'a batch created by this store', found: typeof shared })
     }
-    return new TypedBatch(shared ?? new StoreBatch(this.#host), this.#changes, this.#host.isStrict)
+    return new TypedBatch(shared ?? new StoreBatch(this.#host), this.#changes)
   }
 
   async merge(
@@ -201,8 +211,8 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
 
   /** Checks the arguments of a merge, and returns the function that writes its result. */
   #merging(key: Key, change: (value: Value | undefined) => Value | undefined, options: MergeOptions): Merging<Value> {
-    this.#keyspaces.assertReadable()
-    checkKnownOptions(options, writeOptionNames.merge, 'merge', this.#host.isStrict)
+    this.reading.state.assertReadable()
+    checkKnownOptions(options, writeOptionNames.merge, 'merge')
     checkFunction(change, 'change')
     const expiry = options.ttl === undefined ? undefined : this.#host.expiry(options.ttl)
     const givenLease = options.lease === undefined ? undefined : leaseOf(options)
@@ -214,7 +224,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
       // A queued write may miss after the function has run. The function runs again only if the key has expired since.
       if (result === undefined || result.revision !== live?.revision) {
         const revision = live?.revision
-        const value = this.#merged(key, change, deletion, live)
+        const value = this.#merged(key, change, live)
         result = { revision, value: value === undefined ? undefined : this.#validated(key, value) }
       }
       const after = result.value
@@ -235,14 +245,10 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   #merged(
     key: Key,
     change: (value: Value | undefined) => Value | undefined,
-    deletion: Change,
     live: RecordView | undefined,
   ): Value | undefined {
     const before = live && decodedValue(this.reading, key, live)
-    // The function may read other records, after which `live` is no longer valid.
-    const decodeAgain = (): Value => decodedValue(this.reading, key, this.#newestOf(deletion) as RecordView)
-    const merge = { keyspace: this.name, key, isStrict: this.#host.isStrict, decodeAgain: live && decodeAgain }
-    return Loads.outside(() => this.#keyspaces.merging(() => merged(change, before, merge)))
+    return Loads.outside(() => this.#keyspaces.merging(() => merged(change, before, this.name, key)))
   }
 
   /** Makes a merge a write of the queue, which reads its record in its turn. */
@@ -262,7 +268,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
 
   readonly #changes: ChangesOf<Key, Value> = {
     put: (key, value, options, bytesOf = toBytes) => {
-      const unnamed = keepsExpiry(options) ? kept : 0
+      const unnamed = options.keepExpiry ? kept : 0
       const expiresAt = this.#host.expiry(options.ttl) || unnamed
       const valid = this.#validated(key, value)
       const lifetime = { expiresAt, lease: options.lease === undefined ? unnamed : leaseOf(options) }
@@ -286,8 +292,11 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
 
   #encoded(key: Key, value: Value, bytesOf = toBytes): Uint8Array {
     if (this.#keyspace.dormant.size > 0) this.#warnOfDropped()
-    this.#keyspaces.noteValueCodec(this.#keyspace, this.#options.value.name)
-    return bytesOf(encodedValue(this.name, this.#options.value, key, value, this.#host.isStrict), 'a value')
+    const codec = this.#options.value
+    checkValueCodec(this.name, this.#keyspace.record.valueCodec, codec.name)
+    const encoded = bytesOf(encodedValue(this.name, codec, key, value), 'a value')
+    this.#keyspaces.noteValueCodec(this.#keyspace, codec.name)
+    return encoded
   }
 
   #deleteChange(key: Key, bytesOf = toBytes): Change {
@@ -297,11 +306,9 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
 
 class TypedBatch<Key, Value> implements KeyspaceBatch<Key, Value> {
   readonly #batch: StoreBatch
-  readonly #isStrict: boolean
   readonly #changes: ChangesOf<Key, Value>
 
-  constructor(batch: StoreBatch, changes: ChangesOf<Key, Value>, isStrict: boolean) {
-    this.#isStrict = isStrict
+  constructor(batch: StoreBatch, changes: ChangesOf<Key, Value>) {
     this.#batch = batch
     this.#changes = changes
   }
@@ -311,14 +318,14 @@ class TypedBatch<Key, Value> implements KeyspaceBatch<Key, Value> {
   }
 
   put(key: Key, value: Value, options: ExpiryOptions & KeepExpiryOption = {}): this {
-    checkKnownOptions(options, optionNames.typedExpiry, 'a put in a batch', this.#isStrict)
-    this.#batch.add(this.#changes.put(key, value, options, this.#batch.bytesOf))
+    checkKnownOptions(options, optionNames.typedExpiry, 'a put in a batch')
+    this.#batch.add(this.#changes.put(key, value, options, toCopiedBytes))
     return this
   }
 
   delete(key: Key, ignored?: never): this {
-    checkOptionNames(ignored, [], 'a delete in a batch', this.#isStrict)
-    this.#batch.add(this.#changes.delete(key, this.#batch.bytesOf))
+    checkOptionNames(ignored, [], 'a delete in a batch')
+    this.#batch.add(this.#changes.delete(key, toCopiedBytes))
     return this
   }
 

@@ -35,7 +35,6 @@ const buildIdleMsMax = 30_000
 /** The part of the write path that keyspaces use. */
 export type KeyspaceHost = Pick<
   WritePath,
-  | 'isStrict'
   | 'engine'
   | 'meter'
   | 'clock'
@@ -149,6 +148,7 @@ export class Keyspaces implements KeyspaceDirectory {
     keyspace.dormant.clear()
     for (const record of records) {
       const index = known.find((one) => one.record.name === record.name) ?? this.#newIndex(keyspace, record)
+      if (index.record.id !== record.id) index.mismatchedSource = undefined
       index.record = record
       index.replaced = keyspace.dropped.get(record.name)
       keyspace.indexes.push(index)
@@ -291,6 +291,7 @@ export class Keyspaces implements KeyspaceDirectory {
       keyspace.dormant.delete(wanted.name)
       index = reused ?? (dormant && isSameIndex(dormant.record, wanted) ? dormant : this.#newIndex(keyspace, record))
       index.record = record
+      index.mismatchedSource = undefined
       index.replaced = replaced
       keyspace.indexes.push(index)
       keyspace.unwritten = [...keyspace.unwritten, indexChange(index.record)]

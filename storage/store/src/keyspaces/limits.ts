@@ -14,7 +14,3 @@ export const entryBytesMax: number = 8 * 1024 + 64
 export const entriesPerRecordMax = 1000
 /** How many records are compared with an index whose function has the same source text as before. */
 export const sampledRecords = 32
-
-/** A range remembers its first records, up to about this much memory. */
-export const rememberedBytesMax: number = 8 * 1024 * 1024
-export const entryOverheadBytes = 128

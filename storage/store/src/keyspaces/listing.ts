@@ -1,9 +1,9 @@
 /** Counts, pages and clears a range, for the store and for the client. Nothing here may import Node modules. */
 
-import { type Eventually, hasCode, isDate } from '@orbitkv/base'
+import { type Eventually, hasCode } from '@orbitkv/base'
 import { fromLatin1, toLatin1 } from '@orbitkv/bytes/portable'
 import { argumentErrors } from '../argument-errors.ts'
-import { checkOptionNames, checkOptions, optionNames } from '../options.ts'
+import { checkKnownOptions, optionNames } from '../options.ts'
 import type { TypedEntry } from './codec-types.ts'
 import type { PageCursor, TypedPage } from './database-types.ts'
 import { defaultPageEntries, deletesPerBatch } from './limits.ts'
@@ -19,27 +19,9 @@ export interface ByteRange {
 /** An entry with the bytes that it sorts by: its key, or its entry in an index. */
 export type Positioned<Key, Value> = readonly [position: Uint8Array, entry: TypedEntry<Key, Value>]
 
-/** These calls refuse an unknown option, and an object such as a Set or a promise, with which `clear` would delete every key. */
-export function checkListing(options: object, more: readonly string[] = [], isStrict = false): void {
-  checkOptions(options)
-  if (Symbol.iterator in options || 'then' in options || isDate(options)) {
-    throw argumentErrors.bad_range({ problem: 'a range must be an object of options' })
-  }
-  const known = [...optionNames.range, ...more]
-  if (isStrict) checkOptionNames(options, known, 'range', true)
-  const unknown = Object.keys(options).find((name) => !known.includes(name))
-  if (unknown === undefined) return
-  throw argumentErrors.bad_range({
-    problem: `${JSON.stringify(unknown)} is not one of the options ${known.join(', ')}`,
-  })
-}
-
-/** Also refuses a range whose bounds are all undefined, as in `clear({ prefix: user.id })` for a user without an id. */
-export function checkClearing(options: object, isStrict = false): void {
-  checkListing(options, [], isStrict)
-  const bounds = ['prefix', ...optionNames.bounds].filter((name) => name in options)
-  if (bounds.length === 0 || bounds.some((name) => Reflect.get(options, name) !== undefined)) return
-  throw argumentErrors.bad_range({ problem: `${bounds[0]} is undefined; leave it out to delete every key` })
+/** Checks the options of a count, a page or a clear, which are those of a range and `more`. */
+export function checkListing(options: object, more: readonly string[] = []): void {
+  checkKnownOptions(options, [...optionNames.range, ...more], 'range')
 }
 
 export async function countOf(items: AsyncIterable<unknown>): Promise<number> {
@@ -71,8 +53,17 @@ export async function clearAll(
   return count
 }
 
-/** `scan` may return all its entries together. */
+/** What a cursor of a page of a keyspace belongs to. `range` has the encoded bounds of the options. */
+export function listOf(keyspace: string, options: { readonly prefix?: unknown }, range: ByteRange): string {
+  return JSON.stringify([keyspace, options.prefix === undefined || toLatin1(range.gte!)])
+}
+
+/**
+ * A cursor belongs to `list` and to a direction. It does not belong to the bounds, which often move with the time of the
+ * request. `scan` may return all its entries together.
+ */
 export async function pageOf<Key, Value>(
+  list: string,
   range: ByteRange,
   { limit = defaultPageEntries, cursor }: PageCursor & { readonly limit?: number },
   scan: (
@@ -81,13 +72,14 @@ export async function pageOf<Key, Value>(
   ) => AsyncIterable<Positioned<Key, Value>> | Eventually<Positioned<Key, Value>[]>,
 ): Promise<TypedPage<Key, Value>> {
   if (limit === 0) throw argumentErrors.bad_range({ problem: 'the limit of a page must be at least 1' })
-  const started = scan(cursor === undefined ? range : after(range, positionOf(cursor)), limit + 1)
+  const tag = hashOf(`${list} ${range.reverse === true}`).toString(36)
+  const started = scan(cursor === undefined ? range : after(range, positionOf(cursor, tag)), limit + 1)
   const scanned = started instanceof Promise ? await started : started
   const found = Array.isArray(scanned) ? scanned : []
   if (found !== scanned) for await (const one of scanned) found.push(one)
   return {
     entries: found.slice(0, limit).map(([, entry]) => entry),
-    cursor: found.length > limit ? cursorOf(found[limit - 1][0]) : undefined,
+    cursor: found.length > limit ? cursorOf(found[limit - 1][0], tag) : undefined,
   }
 }
 
@@ -103,17 +95,29 @@ function after(range: ByteRange, position: Uint8Array): ByteRange {
   return gt !== undefined && name < toLatin1(gt) ? range : { ...rest, gte: fromLatin1(`${name}\0`) }
 }
 
-function cursorOf(position: Uint8Array): string {
+function cursorOf(position: Uint8Array, tag: string): string {
   // `toBase64` would move a short array out of V8's heap, which costs as much as reading a record.
-  return `k.${btoa(Reflect.apply(String.fromCharCode, 0, position))
+  return `${tag}.${btoa(Reflect.apply(String.fromCharCode, 0, position))
     .replaceAll('+', '-')
     .replaceAll('/', '_')
     .replaceAll('=', '')}`
 }
 
-function positionOf(cursor: string): Uint8Array {
-  if (typeof cursor !== 'string' || !/^k\.[\w-]*$/.test(cursor) || cursor.length % 4 === 3) {
+function positionOf(cursor: string, tag: string): Uint8Array {
+  const [, found, position] = (typeof cursor === 'string' && /^(\w+)\.([\w-]*)$/.exec(cursor)) || []
+  if (position === undefined || position.length % 4 === 1)
     throw argumentErrors.bad_range({ problem: 'the cursor is not that of a page' })
+  if (found !== tag) {
+    const problem =
+      'the cursor is that of another keyspace, index, prefix or direction; leave it out to start this list'
+    throw argumentErrors.bad_range({ problem })
   }
-  return fromLatin1(atob(cursor.slice(2).replaceAll('-', '+').replaceAll('_', '/')))
+  return fromLatin1(atob(position.replaceAll('-', '+').replaceAll('_', '/')))
+}
+
+/** FNV-1a. */
+export function hashOf(text: string): number {
+  let hash = 0x811c9dc5
+  for (let at = 0; at < text.length; at++) hash = Math.imul(hash ^ text.charCodeAt(at), 0x01000193)
+  return hash >>> 0
 }

@@ -1,27 +1,16 @@
 /** Calls the function of a merge, for the store and for the client. Nothing here may import Node modules. */
 
-import { isPromise, warnOnce } from '@orbitkv/base'
-import { isRestored } from '@orbitkv/codecs'
+import { isPromise } from '@orbitkv/base'
 import { argumentErrors } from '../argument-errors.ts'
 import { shown } from './schema.ts'
 import { deleteRecord } from './typed-rules.ts'
-
-interface Merge<Value> {
-  readonly keyspace: string
-  readonly key: unknown
-  readonly isStrict: boolean
-  /** Returns another copy of the stored value. It is undefined for a missing key. */
-  readonly decodeAgain: (() => Value) | undefined
-}
-
-/** The keyspace and source text of each function that has deleted a record by returning nothing. */
-const comparedMerges = new Set<string>()
 
 /** Calls the `change` function passed to `merge`. Returns the new value, or undefined to delete the key. */
 export function merged<Value>(
   change: (value: Value | undefined) => Value | undefined,
   value: Value | undefined,
-  { keyspace, key, isStrict, decodeAgain }: Merge<Value>,
+  keyspace: string,
+  key: unknown,
 ): Value | undefined {
   const result = change(value)
   if (isPromise(result)) {
@@ -33,20 +22,16 @@ export function merged<Value>(
       found: 'an async function',
     })
   }
-  if (result !== undefined || decodeAgain === undefined) return result === deleteRecord ? undefined : result
-  if (isStrict) throw argumentErrors.merge_without_result({ keyspace, key: shown(key) })
-  // The comparison costs several times as much as the merge, so each function gets only one.
-  if (comparedMerges.has(keyspace + change)) return undefined
-  comparedMerges.add(keyspace + change)
-  try {
-    const stored = decodeAgain()
-    if (isRestored(value, stored) && isRestored(stored, value)) return undefined
-    warnOnce(
-      'ORBIT_MERGE_DELETED',
-      `a merge in ${keyspace} changed its argument but returned nothing, which deletes the record`,
-    )
-  } catch {
-    // The search for a warning must not fail a merge that works.
+  if (result === deleteRecord) return undefined
+  if (result === undefined && value !== undefined)
+    throw argumentErrors.merge_without_result({ keyspace, key: shown(key) })
+  // `(user) => user.visits++` changes a member, and returns that member instead of the record.
+  if (Object(value) === value && Object(result) !== result && result !== null) {
+    throw argumentErrors.bad_argument({
+      name: `the result of the merge of ${shown(key)} in ${keyspace}`,
+      expected: 'the whole record (use put to store another type)',
+      found: `a ${typeof result}`,
+    })
   }
-  return undefined
+  return result
 }

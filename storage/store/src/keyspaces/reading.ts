@@ -1,6 +1,5 @@
 /** Shared by the keyspace readers: the state that they read, and the decoding of records. Internal to this package. */
 
-import { hasCode } from '@orbitkv/base'
 import { type At, type Engine, Loads, type missed, published, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import type { Pin } from '../history.ts'
@@ -19,7 +18,7 @@ export interface State {
   assertReadable(): void
   /** Keeps the present revision readable. Only a state that follows later writes has this method. */
   pin?(): Pin
-  /** Fixes the state for one range. Only the live state of a strict store has this method. */
+  /** Fixes the state for one range. Only the live state has this method. */
   readonly hold?: ((live: State) => State) | undefined
   /** Ends a state that `hold` has returned. */
   release?(): void
@@ -31,7 +30,6 @@ export interface Reading<Key, Value> {
   readonly engine: Pick<Engine, 'get' | 'getAsync' | 'range' | 'rangeAsync'>
   readonly state: State
   readonly meter: ReadMeter
-  readonly isStrict: boolean
   readonly keyspace: NamedKeyspace
   readonly codecs: Codecs<Key, Value>
   /** Resolves once an index is built. */
@@ -60,24 +58,17 @@ export function stateOfRange(state: State): State {
   return state.hold?.(state) ?? state
 }
 
-/**
- * Counts at one revision. If the store takes that revision away, as its limits on pins allow, it counts the live state,
- * or fails in a strict store.
- */
+/** Counts at one revision. It fails if the store takes that revision away, as its limits on pins allow. */
 export async function countAtOneRevision(state: State, count: (at: At) => Promise<number>): Promise<number> {
   state.assertReadable()
-  let pin: Pin | undefined
+  const pin = state.pin?.()
   try {
-    pin = state.pin?.()
-    const counted = pin && (await count(pin.revision))
-    if (counted !== undefined && pin?.failure === undefined) return counted
-    if (state.hold !== undefined) throw pin?.failure
-  } catch (error) {
-    if (state.hold !== undefined || !hasCode(error, 'engine.compacted')) throw error
+    const counted = await count(pin?.revision ?? state.at)
+    if (pin?.failure !== undefined) throw pin.failure
+    return counted
   } finally {
     pin?.release()
   }
-  return count(state.at)
 }
 
 /** The most records that an asynchronous read visits in one synchronous step. */

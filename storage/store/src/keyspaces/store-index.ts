@@ -35,6 +35,8 @@ export class StoreIndex {
   building: Promise<void> | undefined
   /** The comparison of the declared function with the stored entries. */
   checking: Promise<void> | undefined
+  /** The source of a function that has been found not to produce the stored entries. */
+  mismatchedSource: number | undefined
   /** How many stale entries were left behind or skipped since they were last removed. */
   staleEntries = 0
   readonly #onStaleEntry: (() => void) | undefined
@@ -67,6 +69,11 @@ export class StoreIndex {
   get isOfDeclaredFunction(): boolean {
     const { declared, record } = this
     return declared === undefined || (record.source ?? declared.source) === declared.source
+  }
+
+  /** Throws `store.index_changed` if the declared function is known not to produce the stored entries. */
+  assertUnchanged(): void {
+    if (this.declared !== undefined && this.declared.source === this.mismatchedSource) throw this.declared.changed()
   }
 
   /** Throws `store.index_undeclared`. */

@@ -10,7 +10,7 @@ import { readMany } from '../read-many.ts'
 import { notMeasured } from '../read-meter.ts'
 import { keyEnd, keySource, toOwnBytes } from '../reader.ts'
 import type { PageCursor, TypedPage } from './database-types.ts'
-import { checkListing, countOf, pageOf } from './listing.ts'
+import { checkListing, countOf, listOf, pageOf } from './listing.ts'
 import {
   countAtOneRevision,
   decodedValue,
@@ -31,7 +31,7 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
   }
 
   get(key: Key, ignored?: never): Value | undefined {
-    if (ignored !== undefined) checkOptionNames(ignored, [], 'get', this.reading.isStrict)
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'get')
     const { meter } = this.reading
     const startedMs = meter.begin()
     const record = this.#find(key)
@@ -41,7 +41,7 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
   }
 
   getEntry(key: Key, ignored?: never): KeyspaceEntry<Key, Value> | undefined {
-    if (ignored !== undefined) checkOptionNames(ignored, [], 'getEntry', this.reading.isStrict)
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'getEntry')
     const { meter } = this.reading
     const startedMs = meter.begin()
     const record = this.#find(key)
@@ -60,7 +60,7 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
   }
 
   async getAsync(key: Key, ignored?: never): Promise<Value | undefined> {
-    if (ignored !== undefined) checkOptionNames(ignored, [], 'getAsync', this.reading.isStrict)
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'getAsync')
     const value = this.#findInMemory(key, (record) => decodedValue(this.reading, key, record))
     if (value !== missed) return value
     const record = await this.#findAsync(key)
@@ -130,7 +130,7 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
   }
 
   async count(options: TypedRange<Key> = {}): Promise<number> {
-    checkListing(options, [], this.reading.isStrict)
+    checkListing(options, [])
     const range = this.toRange(options)
     return countAtOneRevision(this.reading.state, (at) =>
       countOf(
@@ -143,9 +143,10 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
   }
 
   async page(options: TypedRange<Key> & PageCursor = {}): Promise<TypedPage<Key, Value>> {
-    checkListing(options, ['cursor'], this.reading.isStrict)
+    checkListing(options, ['cursor'])
     const { cursor: _, ...whole } = options
-    return pageOf(this.toRange(whole), options, (range, expected) =>
+    const bounds = this.toRange(whole)
+    return pageOf(listOf(this.reading.keyspace.record.name, options, bounds), bounds, options, (range, expected) =>
       this.scan(
         () => ({ ...range, expected }),
         (record) => [copyKey(record), typedEntry(this.reading, record)] as const,
@@ -205,7 +206,7 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
   }
 
   protected toRange(options: TypedRange<Key>): Range & { at: At } {
-    checkKnownOptions(options, optionNames.range, 'range', this.reading.isStrict)
+    checkKnownOptions(options, optionNames.range, 'range')
     const { codecs, state } = this.reading
     const bounds = encodedBounds(codecs.key, options, toOwnBytes)
     const { reverse, limit } = options

@@ -3,18 +3,20 @@
  * shares this code and also runs in browsers, so nothing here may import Node modules.
  */
 
-import { messageOf, warnOnce } from '@orbitkv/base'
-import { type Codec, encodeExactly } from '@orbitkv/codecs'
+import { messageOf } from '@orbitkv/base'
+import { type Codec, encodeExactly, structured, utf8 } from '@orbitkv/codecs'
 import { argumentErrors } from '../argument-errors.ts'
+import type { Sealed } from '../database/types.ts'
 import { checkFunction, checkKnownOptions, checkOptionNames, checkOptions, optionNames } from '../options.ts'
 import type { StandardSchema, TypedRange } from './codec-types.ts'
-import type { KeyspaceWatchOptions } from './database-types.ts'
+import type { KeyspaceDefinition, KeyspaceWatchOptions } from './database-types.ts'
 import { nameCharsMax } from './limits.ts'
 import { shown } from './schema.ts'
 
 export { isBuiltIn } from '@orbitkv/codecs'
-export { checkOptionNames, keepsExpiry, optionNames, warnOfUnknown } from '../options.ts'
+export { checkOptionNames, checkWellFormed, optionNames } from '../options.ts'
 export { RetryQueues } from '../transactions/retry-queues.ts'
+export { RunningReads } from '../transactions/running-reads.ts'
 export type {
   KeepExpiryOption,
   KeyspaceEntry,
@@ -25,7 +27,6 @@ export type {
 } from './codec-types.ts'
 export type * from './database-types.ts'
 export { shown, validated } from './schema.ts'
-export { type AnsweredLike, type AnyKeyspace, type EntryReads, type WithEntries, withEntries } from './with-entries.ts'
 export { argumentErrors }
 
 interface UncheckedOptions {
@@ -35,8 +36,7 @@ interface UncheckedOptions {
   readonly indexes?: unknown
 }
 
-export function checkKeyspace(name: string, options: UncheckedOptions, isStrict = false): void {
-  checkKnownOptions(options, optionNames.keyspace, 'keyspace', isStrict)
+export function checkKeyspace(name: string, options: UncheckedOptions): void {
   const { key, value, schema, indexes } = options
   if (schema !== undefined) checkFunction(schema?.['~standard']?.validate, "schema['~standard'].validate")
   if (indexes !== undefined) checkOptions(indexes, 'indexes')
@@ -49,24 +49,38 @@ export function checkKeyspace(name: string, options: UncheckedOptions, isStrict 
     throw argumentErrors.bad_argument({ name: which, expected: 'a codec', found: typeof codec })
   }
   for (const [index, definition] of Object.entries(indexes ?? {}))
-    checkIndex(`the index ${index} of ${name}`, definition, isStrict)
+    checkIndex(`the index ${index} of ${name}`, definition)
 }
 
-function checkIndex(name: string, definition: unknown, isStrict: boolean): void {
+function checkIndex(name: string, definition: unknown): void {
   checkOptions(definition, name)
-  checkOptionNames(definition, optionNames.index, name, isStrict)
+  checkOptionNames(definition, optionNames.index, name)
   const { by, version = 1 } = Object(definition)
   if (typeof by === 'function' && Number.isInteger(version) && version >= 1) return
   const expected = 'an object with a function `by` and an optional positive integer `version`'
   throw argumentErrors.bad_argument({ name, expected, found: shown(version) })
 }
 
-/** Warns if a keyspace's values were written with a codec that the declared one cannot be assumed to read. */
-export function checkValueCodec(keyspace: string, stored: string | undefined, declared: string): void {
-  if (stored === undefined || stored === declared || declared === 'bytes') return
-  if (stored === 'json' && declared === 'structured') return
-  const remedy = 'use that codec, or copy the values to a new keyspace'
-  warnOnce('ORBIT_CODEC_CHANGED', `the keyspace ${keyspace} has the value codec ${stored}, not ${declared}; ${remedy}`)
+/** The codecs of one group read each other's values exactly, or fail. */
+const codecGroups = [
+  ['json', 'structured'],
+  ['u64', 'u64Big'],
+]
+
+/** Refuses a codec that cannot be assumed to read a keyspace's values. `bytes` reads those of any codec. */
+export function checkValueCodec(keyspace: string, found: string | undefined, asked: string): void {
+  if (found === undefined || found === asked || asked === 'bytes') return
+  if (codecGroups.some((names) => names.includes(found) && names.includes(asked))) return
+  throw argumentErrors.value_codec({ keyspace, found, asked })
+}
+
+/** Gives a keyspace the default codecs, unless its options name others. */
+export function withCodecs<Key, Value>(
+  options: Partial<KeyspaceDefinition<Key, Value, string>> = {},
+): KeyspaceDefinition<Key, Value, string> {
+  checkKnownOptions(options, optionNames.keyspace, 'keyspace')
+  const { key = utf8 as Codec<unknown> as Codec<Key>, value = structured<Value>() } = options
+  return { ...options, key, value }
 }
 
 function isCodec(value: unknown): value is Codec<unknown> {
@@ -79,10 +93,9 @@ export function encodedValue<Value>(
   codec: Codec<Value>,
   key: unknown,
   value: Value,
-  isStrict = false,
 ): Uint8Array | string {
   try {
-    return isStrict ? encodeExactly(codec, value) : codec.encode(value)
+    return encodeExactly(codec, value)
   } catch (cause) {
     throw argumentErrors.invalid_value({ keyspace, key: shown(key), issue: messageOf(cause) }, cause)
   }
@@ -123,9 +136,8 @@ export function encodedWatch<Key>(
   codec: Codec<Key>,
   { key, prefix, range }: Pick<KeyspaceWatchOptions<Key>, 'key' | 'prefix' | 'range'>,
   toBytes: (encoded: Uint8Array | string, name: string) => Uint8Array,
-  isStrict = false,
 ): { key?: Uint8Array | string; range?: EncodedBounds } {
-  checkOptionNames(range, optionNames.bounds, 'the range of a watch', isStrict)
+  checkOptionNames(range, optionNames.bounds, 'the range of a watch')
   const bounds = encodedBounds(codec, { ...range, ...(prefix !== undefined && { prefix }) }, toBytes)
   return {
     ...((prefix ?? range) !== undefined && { range: bounds }),
@@ -160,6 +172,16 @@ export function checkBounds({ gt, gte, lt, lte }: Omit<TypedRange<unknown>, 'pre
  */
 export const deleteRecord = Symbol.for('orbitkv.deleteRecord') as unknown as undefined
 
+/** Gives an implementation of a database's interface the mark that exists only in the types. */
+export function sealed<Value, Name extends string>(value: Value): Value & Sealed<Name> {
+  return value as Value & Sealed<Name>
+}
+
+/** Returns its argument. Every keyspace has `getEntry`. */
+export function withEntries<Keyspace>(keyspace: Keyspace): Keyspace {
+  return keyspace
+}
+
 /** Computes a counter's next value. For a new counter without `by`, the codec decides between number and bigint. */
 export function sumOf<Value>(
   keyspace: string,
@@ -169,6 +191,8 @@ export function sumOf<Value>(
   by: number | bigint | undefined,
 ): number | bigint {
   const details = { keyspace, key: shown(key) }
+  if (by !== undefined && typeof by !== 'bigint' && !Number.isFinite(by))
+    throw argumentErrors.bad_argument({ name: 'by', expected: 'a finite number or a bigint', found: shown(by) })
   const startsAsBigint = (): boolean =>
     by === undefined ? !canEncode(codec, 1) && canEncode(codec, 1n) : typeof by === 'bigint'
   if (typeof value === 'bigint' || (value === undefined && startsAsBigint())) {
@@ -176,13 +200,13 @@ export function sumOf<Value>(
     if (typeof step === 'bigint') return (value ?? 0n) + step
     throw argumentErrors.not_a_number({ ...details, found: 'a bigint', by: String(by) })
   }
-  const from = value ?? 0
+  const from = value === undefined ? 0 : value
   const step = by ?? 1
   if (typeof from !== 'number' || typeof step !== 'number') {
     throw argumentErrors.not_a_number({ ...details, found: typeof value, by: String(by ?? 1) })
   }
   const sum = from + step
-  const isExact = !Number.isInteger(from) || !Number.isInteger(step) || Number.isSafeInteger(sum)
+  const isExact = Number.isInteger(from) && Number.isInteger(step) ? Number.isSafeInteger(sum) : Number.isFinite(sum)
   if (!isExact) throw argumentErrors.counter_too_large({ ...details, max: Number.MAX_SAFE_INTEGER })
   return sum
 }

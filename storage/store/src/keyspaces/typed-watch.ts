@@ -28,7 +28,7 @@ export class TypedWatch<Key, Value> implements KeyspaceWatch<Key, Value> {
   #absentUntil: number
 
   constructor(store: Pick<Store, 'watcher'>, reading: Reading<Key, Value>, options: KeyspaceWatchOptions<Key>) {
-    checkKnownOptions(options, watchOptions, 'watch', reading.isStrict)
+    checkKnownOptions(options, watchOptions, 'watch')
     const { from, signal } = options
     if (from !== undefined && !/^\d+$/.test(from)) {
       throw storeErrors.bad_argument({ name: 'from', expected: 'the resumeFrom of a watch', found: shown(from) })
@@ -37,7 +37,7 @@ export class TypedWatch<Key, Value> implements KeyspaceWatch<Key, Value> {
     this.#store = store
     this.#reading = reading
     this.#options = {
-      ...encodedWatch(reading.codecs.key, options, toOwnBytes, reading.isStrict),
+      ...encodedWatch(reading.codecs.key, options, toOwnBytes),
       ...(signal && { signal }),
     }
     this.#watch = this.#open(from === undefined ? {} : { from: Number(from) })

@@ -1,16 +1,20 @@
 /** The public interface of typed keyspaces, which `Store.keyspace` returns. keyspace.ts implements it. */
 
-import type { TupleElement } from '@orbitkv/codecs'
 import type { Transaction } from '../transactions/types.ts'
 import type { BatchBuilder, ConditionOptions, DeleteOptions, ExpiryOptions, Snapshot, WriteOptions } from '../types.ts'
-import type { IndexRange, KeepExpiryOption, TypedEntry, TypedRange } from './codec-types.ts'
+import type { KeepExpiryOption, KeyspaceEntry, TypedEntry, TypedRange } from './codec-types.ts'
+import type { DatabaseKeyspace, IndexKey, IndexKeyRange, Listing } from './database-types.ts'
 
 export type * from './codec-types.ts'
 
 /** Read access to a keyspace. */
-export interface KeyspaceReads<Key, Value> {
+export interface KeyspaceReads<Key, Value> extends Listing<Key, Value, TypedRange<Key>> {
   /** The decoded value, or undefined if the key does not exist. Throws `store.bad_record` if it cannot be decoded. */
   get(key: Key): Value | undefined
+  /** Like `get`, but returns the value with its revision and expiry. */
+  getEntry(key: Key): KeyspaceEntry<Key, Value> | undefined
+  /** Like `getEntry`, but reads from disk without blocking the event loop. */
+  getEntryAsync(key: Key): Promise<KeyspaceEntry<Key, Value> | undefined>
   /** Passes the encoded value to `use` without copying it. See `Reader.view`. */
   view<Result>(key: Key, use: (bytes: Uint8Array, offset: number, length: number) => Result): Result | undefined
   /** Like `get`, but reads from disk without blocking the event loop. */
@@ -41,15 +45,15 @@ export interface KeyspaceReader<Key, Value, IndexName extends string = never> ex
 }
 
 /** Look-ups in a secondary index. They fail with `store.index_building` until it is built. */
-export interface IndexReads<Key, Value> {
+export interface IndexReads<Key, Value> extends Listing<Key, Value, IndexKeyRange> {
   /** The first entry with exactly this index key. */
-  get(by: TupleElement): TypedEntry<Key, Value> | undefined
+  get(by: IndexKey): TypedEntry<Key, Value> | undefined
   /** Iterates in order of index key, then of primary key. */
-  range(options?: IndexRange): Iterable<TypedEntry<Key, Value>>
+  range(options?: IndexKeyRange): Iterable<TypedEntry<Key, Value>>
   /** Like `get`, but reads from disk without blocking the event loop. */
-  getAsync(by: TupleElement): Promise<TypedEntry<Key, Value> | undefined>
+  getAsync(by: IndexKey): Promise<TypedEntry<Key, Value> | undefined>
   /** Like `range`, but reads from disk without blocking the event loop. */
-  rangeAsync(options?: IndexRange): AsyncIterable<TypedEntry<Key, Value>>
+  rangeAsync(options?: IndexKeyRange): AsyncIterable<TypedEntry<Key, Value>>
 }
 
 /** A secondary index of a store or a snapshot. */
@@ -95,7 +99,8 @@ export interface KeyspaceTransaction<Key, Value, IndexName extends string = neve
 }
 
 export interface TypedKeyspace<Key, Value, IndexName extends string = never>
-  extends KeyspaceReader<Key, Value, IndexName> {
+  extends KeyspaceReader<Key, Value, IndexName>,
+    Pick<DatabaseKeyspace<Key, Value>, 'clear' | 'watch'> {
   readonly name: string
   /**
    * Resolves to the revision of the write. Key and value are encoded before it returns.
@@ -113,8 +118,8 @@ export interface TypedKeyspace<Key, Value, IndexName extends string = never>
   batch(shared?: BatchBuilder): KeyspaceBatch<Key, Value>
   /**
    * Atomically replaces the value with the result of `change`, and resolves to that result. It receives undefined for a
-   * missing key, and returns `deleteRecord` to delete the key. Returning undefined also deletes it, which a strict store
-   * refuses. `change` must be synchronous and must not write. It runs before `merge` returns, unless the value is in the cold tier.
+   * missing key, and returns `deleteRecord` to delete the key. `change` must be synchronous and must not write.
+   * It runs before `merge` returns, unless the value is in the cold tier.
    *
    * @example
    * await users.merge('ann', (user) => user && { ...user, credit: user.credit + 10 })

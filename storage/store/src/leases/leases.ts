@@ -63,7 +63,6 @@ interface Lease {
 /** The part of the write path that leases use. */
 export type LeasesOptions = Pick<
   WritePath,
-  | 'isStrict'
   | 'engine'
   | 'clock'
   | 'gate'
@@ -137,7 +136,7 @@ export class StoreLeases implements Leases {
     this.#options.assertWritable()
     this.#options.queue.drain()
     Loads.forbidRestart()
-    checkKnownOptions(options, ['durability', 'id'], 'grant', this.#options.isStrict)
+    checkKnownOptions(options, ['durability', 'id'], 'grant')
     const { id = this.#unusedId() } = options
     // Validate the ttl. It is optional for a put, but required here.
     this.#options.expiry(ttl ?? Number.NaN)

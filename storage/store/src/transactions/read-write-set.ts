@@ -352,9 +352,9 @@ export class ReadWriteSet {
     })
   }
 
-  #positionsOf(entry: number, keyspace: Keyspace, index: StoreIndex | undefined): string[] {
+  #positionsOf(entry: number, keyspace: Keyspace, index: StoreIndex | undefined): string[] | undefined {
     const record = this.keyspaceOf(entry) === keyspace ? this.written(entry) : undefined
-    if (record === undefined) return []
+    if (record === undefined) return undefined
     const key = this.copyKey(entry)
     if (index === undefined) return [toLatin1(key)]
     return record === 'deleted' ? [] : index.entriesOf(key, record).map(toLatin1)

@@ -32,7 +32,6 @@ import { type Transaction, transactionLimits } from './types.ts'
 
 /** The part of the store that a transaction uses. */
 export interface TransactionSource {
-  readonly isStrict: boolean
   readonly engine: Engine
   readonly meter: ReadMeter
   /** Converts a time to live into an expiry time. Throws if it is invalid. */
@@ -80,7 +79,7 @@ export class StoreTransaction implements Transaction {
   // ---- public interface
 
   get(key: Bytes, ignored?: never): Uint8Array | undefined {
-    if (ignored !== undefined) checkOptionNames(ignored, [], 'get', this.#source.isStrict)
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'get')
     const { meter } = this.#source
     const startedMs = meter.begin()
     const record = this.#find(key)
@@ -99,7 +98,7 @@ export class StoreTransaction implements Transaction {
   }
 
   async getAsync(key: Bytes, ignored?: never): Promise<Uint8Array | undefined> {
-    if (ignored !== undefined) checkOptionNames(ignored, [], 'getAsync', this.#source.isStrict)
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'getAsync')
     const end = keyEnd(key)
     const record = await this.findAsync(defaultKeyspace, ownBytes(keySource, end))
     return record === undefined ? undefined : copyOut(record)
@@ -131,7 +130,7 @@ export class StoreTransaction implements Transaction {
   }
 
   *range(options: RangeOptions = {}): Iterable<Entry> {
-    const range = toRange(options, this.at, this.#source.isStrict)
+    const range = toRange(options, this.at)
     let left = options.limit ?? Number.POSITIVE_INFINITY
     this.#assertReadable()
     if (left === 0) return
@@ -148,7 +147,7 @@ export class StoreTransaction implements Transaction {
   }
 
   async *rangeAsync(options: RangeOptions = {}): AsyncIterable<Entry> {
-    const range = toRange(options, this.at, this.#source.isStrict)
+    const range = toRange(options, this.at)
     let left = options.limit ?? Number.POSITIVE_INFINITY
     this.#assertReadable()
     if (left === 0) return
@@ -159,7 +158,7 @@ export class StoreTransaction implements Transaction {
   }
 
   put(key: Bytes, value: Bytes, options: ExpiryOptions = {}): void {
-    checkKnownOptions(options, optionNames.expiry, 'a put in a transaction', this.#source.isStrict)
+    checkKnownOptions(options, optionNames.expiry, 'a put in a transaction')
     const valueBytes = toBytes(value, 'a value')
     const expiresAt = this.#source.expiry(options.ttl)
     const end = keyEnd(key)
@@ -167,7 +166,7 @@ export class StoreTransaction implements Transaction {
   }
 
   delete(key: Bytes, ignored?: never): void {
-    checkOptionNames(ignored, [], 'a delete in a transaction', this.#source.isStrict)
+    checkOptionNames(ignored, [], 'a delete in a transaction')
     const end = keyEnd(key)
     this.write(defaultKeyspace, keySource, 0, end, undefined, 0, 0)
   }

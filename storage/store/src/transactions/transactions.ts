@@ -172,7 +172,7 @@ export class Transactions {
   #check<Result>(run: Run<Result>, options: TransactOptions): Call<Result> {
     this.#options.assertOpen()
     if (this.#runsAlone) throw storeErrors.inside_transaction()
-    checkKnownOptions(options, writeOptionNames.transact, 'transact', this.#options.isStrict)
+    checkKnownOptions(options, writeOptionNames.transact, 'transact')
     const durability = this.#options.durabilityOf(options)
     const { attempts = defaultAttempts, readOnly = false, signal } = options
     const { attemptsMax, openMax } = transactionLimits

@@ -1,6 +1,6 @@
 /** A typed keyspace inside a transaction, as returned by `TypedKeyspace.in`. */
 
-import { fromLatin1 } from '@orbitkv/bytes/portable'
+import { fromLatin1, toLatin1 } from '@orbitkv/bytes/portable'
 import type { Change, Keyspace, Range } from '@orbitkv/engine'
 import { keepsLifetime, lifetimeAfter } from '../kept-expiry.ts'
 import { EntryCheck } from '../keyspaces/entry-check.ts'
@@ -31,8 +31,12 @@ class TransactionIndex<Key, Value> extends EntryReader<Key, Value> {
     this.#keyspace = reading.keyspace.record.id
   }
 
-  protected override newCheck(): EntryCheck {
-    return new EntryCheck(this.storeIndex.functions, 'transaction')
+  protected override newCheck(range: Range): EntryCheck {
+    const { accessed } = this.#tx
+    const places = accessed.writes === 0 ? undefined : accessed.orderOf(this.#keyspace, this.storeIndex).placesNow()
+    const wasPlace = (entry: Uint8Array, key: Uint8Array): boolean =>
+      places?.(toLatin1(entry), accessed.find(this.#keyspace, key, 0, key.length)) ?? true
+    return new EntryCheck(this.storeIndex.functions, { range, wasPlace })
   }
 
   /** A transaction records each range that it starts, so it must not start one twice. */
@@ -72,7 +76,7 @@ export class TypedTransaction<Key, Value, IndexName extends string>
   }
 
   put(key: Key, value: Value, options: ExpiryOptions & KeepExpiryOption = {}): void {
-    checkKnownOptions(options, optionNames.typedExpiry, 'a put in a transaction', this.reading.isStrict)
+    checkKnownOptions(options, optionNames.typedExpiry, 'a put in a transaction')
     const change = this.#changes.put(key, value, options)
     const { keyspace, key: bytes, value: valueBytes } = change
     const { expiresAt, lease } = keepsLifetime(change)
@@ -86,7 +90,7 @@ export class TypedTransaction<Key, Value, IndexName extends string>
   }
 
   delete(key: Key, ignored?: never): void {
-    checkOptionNames(ignored, [], 'a delete in a transaction', this.reading.isStrict)
+    checkOptionNames(ignored, [], 'a delete in a transaction')
     const { keyspace, key: bytes } = this.#changes.delete(key)
     this.#tx.write(keyspace, bytes, 0, bytes.length, undefined, 0, 0)
   }

@@ -22,21 +22,41 @@ type Tree<Key> = readonly [left: Tree<Key>, item: Placed<Key>, right: Tree<Key>,
 export class WriteOrder<Key> {
   readonly starts: RangeStarts = new RangeStarts()
   readonly #written: readonly Key[]
-  readonly #positionsOf: (key: Key) => readonly string[]
+  readonly #positionsOf: (key: Key) => readonly string[] | undefined
   readonly #positions = new Map<Key, readonly string[]>()
+  /** For each key, the value of `#sortedCount` before its first write was sorted in. */
+  readonly #firstSorted = new Map<Key, number>()
   #sortedCount = 0
   #tree: Tree<Key>
   #priority = 1
 
-  /** The transaction appends the key of each write to `written`. `positionsOf` places a key's latest write. */
-  constructor(written: readonly Key[], positionsOf: (key: Key) => readonly string[]) {
+  /**
+   * The transaction appends the key of each write to `written`. `positionsOf` places a key's latest write, and
+   * returns undefined for a key that has only been read.
+   */
+  constructor(written: readonly Key[], positionsOf: (key: Key) => readonly string[] | undefined) {
     this.#written = written
     this.#positionsOf = positionsOf
   }
 
   scan(interval: Interval): Generator<Placed<Key>, undefined> {
+    this.#sort()
+    return walk(this.#tree, interval)
+  }
+
+  /** Returns a test of whether a key has a position now, which later writes do not change. An unwritten key has any. */
+  placesNow(): (position: string, key: Key) => boolean {
+    this.#sort()
+    const tree = this.#tree
+    const count = this.#sortedCount
+    return (position, key) =>
+      (this.#firstSorted.get(key) ?? count) >= count || !walk(tree, { gte: position, lt: `${position}\0` }).next().done
+  }
+
+  #sort(): void {
     for (const key of new Set(this.#written.slice(this.#sortedCount))) {
       const positions = this.#positionsOf(key)
+      if (positions === undefined) continue
       for (const position of this.#positions.get(key) ?? []) this.#tree = join(...split(this.#tree, position))
       for (const position of positions) {
         const [below, above] = split(this.#tree, position)
@@ -45,9 +65,9 @@ export class WriteOrder<Key> {
         this.#tree = join(join(below, [undefined, [position, key], undefined, this.#priority]), above)
       }
       this.#positions.set(key, positions)
+      if (!this.#firstSorted.has(key)) this.#firstSorted.set(key, this.#sortedCount)
     }
     this.#sortedCount = this.#written.length
-    return walk(this.#tree, interval)
   }
 }
 

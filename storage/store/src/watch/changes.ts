@@ -3,7 +3,7 @@
 import { compareBytes } from '@orbitkv/bytes'
 import { ColdRecord, type Engine, type RecordView } from '@orbitkv/engine'
 import { evictedTag } from '../cache/types.ts'
-import { copyEntry, copyOut, copySpan } from '../reader.ts'
+import { copySharedEntry, copySpan } from '../reader.ts'
 import type { PreviousEntry, WatchedDelete, WatchedPut } from './types.ts'
 
 /** A change whose batch is still being read. The rest of the batch may still determine `last` and `previous`. */
@@ -19,7 +19,7 @@ export function toPendingEvent(record: RecordView, time: number, previous: Previ
     const key = copySpan(bytes, keyStart, keyBytes)
     return removal(removalKind(record), key, record.revision, time, previous, record.lease)
   }
-  const { key, value, revision } = copyEntry(record)
+  const { key, value, revision } = copySharedEntry(record)
   return {
     kind: 'put',
     key,
@@ -64,7 +64,9 @@ const coldRecords = new WeakMap<PreviousEntry, ColdRecord>()
 export function toPrevious(record: RecordView): PreviousEntry {
   const { revision, createRevision, version, lease } = record
   const isCold = record instanceof ColdRecord
-  const value = isCold ? record.bytes.subarray(record.keyBytes) : copyOut(record)
+  const value = isCold
+    ? record.bytes.subarray(record.keyBytes)
+    : copySpan(record.bytes, record.valueStart, record.valueBytes, record.words)
   const entry = { value, revision, createRevision, version, lease }
   if (isCold) coldRecords.set(entry, record)
   return entry

@@ -62,7 +62,7 @@ export class StoreWatch implements Watch {
   /** The next iterator result, or undefined if none is available yet. Throws if the watch has failed. */
   #step(): Step | undefined {
     const event = this.#watcher.take()
-    if (event !== undefined) return { done: false, value: event }
+    if (event !== undefined) return { done: false, value: withOwnBytes(event) }
     return this.#watcher.isEnded ? done : undefined
   }
 
@@ -78,4 +78,12 @@ export class StoreWatch implements Watch {
       this.#waiters.shift()
     }
   }
+}
+
+/** The watchers of a key share its events, whose bytes lie in buffers with those of other keys. */
+function withOwnBytes(event: WatchEvent): WatchEvent {
+  if (event.kind === 'progress') return event
+  const previous = event.previous && { ...event.previous, value: event.previous.value.slice() }
+  const copy = { ...event, key: event.key.slice(), previous }
+  return copy.kind === 'put' ? { ...copy, value: copy.value.slice() } : copy
 }

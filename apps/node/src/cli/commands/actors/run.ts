@@ -64,7 +64,7 @@ async function list({ args }: Context, remote: Actors): Promise<Outcome> {
       lines: [...tableOf([['TYPE', 'VERSION', 'METHODS', 'VIEWS'], ...rows]), ...notes],
     }
   }
-  const options = { prefix: args.operand(2), cursor: args.text('after'), limit: args.number('limit') ?? 100 }
+  const options = { prefix: args.operand(2) ?? '', cursor: args.text('after'), limit: args.number('limit') ?? 100 }
   const page = await remote.list(type, options)
   const rows = page.actors.map(({ id, version, bytes, isActive }) => [id, version, bytes, isActive ? 'yes' : 'no'])
   const more = page.cursor === undefined ? [] : [printable(`more results: continue with --after ${page.cursor}`)]
