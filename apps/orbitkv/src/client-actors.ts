@@ -65,7 +65,7 @@ type Headers = Record<string, string>
  */
 const automaticKeyHeaders = { 'orbit-automatic-key': '1' }
 
-/** Warns of the options that a call does not have, or refuses them if the client is strict. */
+/** Refuses the options that a call does not have. */
 type Check = (options: unknown, call: keyof typeof actorOptionNames) => void
 
 /** What all results of `actorsOf` for one client share. */
@@ -97,7 +97,7 @@ const callerOfFunction = new WeakMap<object, string>()
  * await actorsOf(client).get<typeof Counter>('counter', 'visits').add(1)
  */
 export function actorsOf(client: Client, options: RemoteActorsOptions = {}): ActorsWithRuns {
-  const check: Check = (given, call) => checkOptionNames(given, actorOptionNames[call], call, client.isStrict)
+  const check: Check = (given, call) => checkOptionNames(given, actorOptionNames[call], call)
   check(options, 'actorsOf')
   return new RemoteActors(client.api, options.credentials, check)
 }
