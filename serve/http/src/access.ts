@@ -186,6 +186,13 @@ export class Caller {
     return this.#rights.every((rights) => rights.allowsAlways(command))
   }
 
+  /** Whether `authorize` would let the caller run a command without a key. It records no denial. */
+  mayRunWithoutKey(name: string): boolean {
+    return this.#rights.every(
+      (rights) => rights.denies(useOf(this.#commandNumber(name), undefined, true)) === undefined,
+    )
+  }
+
   /** Whether the caller may read a key, or every key with a prefix, with a command. It records no denial. */
   mayRead(name: string, key: Uint8Array, isPrefix: boolean): boolean {
     const command = this.#access.users.catalogue.numberOf(name) ?? -1

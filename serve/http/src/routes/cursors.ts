@@ -52,7 +52,7 @@ async function readFixedPage(
     throw kvErrors.bad_token({ name: 'cursor' })
   const snapshot = given === undefined ? undefined : parsePosition(given, 'cursor')
   const session = new KvSession(router, { ...sessionOptionsOf(request), snapshot })
-  const fixed = { user: caller.user.name, mayReadPast: caller.mayRun('orbit.at') }
+  const fixed = { user: caller.user.name, mayReadPast: caller.mayRunWithoutKey('orbit.at') }
   const page = await session.scan({ ...scan, fixed })
   request.replyHeaders['orbit-session'] = session.token
   const revisions = given ?? formatPosition(router.slots, new Map(page.revisions))
