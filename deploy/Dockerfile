@@ -12,7 +12,7 @@ FROM node:24-bookworm-slim
 RUN apt-get update && apt-get install --yes --no-install-recommends tini && rm -r /var/lib/apt/lists/* \
  && install -d -o 1000 -g 1000 /data /backups
 COPY --from=build /opt/orbit /opt/orbit
-# The server refuses these addresses until it has a password: set ORBIT_REDIS_REQUIREPASS.
+# A mounted orbit.toml overrides these addresses. The server refuses them until it has a password: set ORBIT_REDIS_REQUIREPASS.
 ENV PATH=/opt/orbit/bin:$PATH \
     ORBIT_DATA_DIR=/data/orbit \
     ORBIT_IMAGE_DATA_DIR=/data/orbit \

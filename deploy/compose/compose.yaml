@@ -19,6 +19,8 @@ x-environment: &environment
   ORBIT_REDIS_REQUIREPASS: ${PASSWORD:?set PASSWORD for clients and the console}
   ORBIT_CLUSTER_SECRET: ${CLUSTER_SECRET:?set CLUSTER_SECRET to at least 16 characters}
   ORBIT_CLUSTER_COORDINATOR: http://etcd:2379
+  ORBIT_CLUSTER_COORDINATOR_USER: root
+  ORBIT_CLUSTER_COORDINATOR_PASSWORD: &etcd-password ${ETCD_PASSWORD:?set ETCD_PASSWORD for the coordinator}
   ORBIT_CLUSTER_SIZE: "3"
   ORBIT_CLUSTER_HOST: 0.0.0.0
   ORBIT_CLUSTER_PEERS: node-1:7390,node-2:7390,node-3:7390
@@ -54,11 +56,22 @@ services:
       - --data-dir=/data/member
       - --listen-client-urls=http://0.0.0.0:2379
       - --advertise-client-urls=http://etcd:2379
-      - --listen-peer-urls=http://0.0.0.0:2380
+      # The peer port takes no password, and a single member has no peers.
+      - --listen-peer-urls=http://127.0.0.1:2380
       - --initial-advertise-peer-urls=http://etcd:2380
       - --initial-cluster=default=http://etcd:2380
       - --auto-compaction-retention=1h
     volumes: ["etcd:/data"]
+
+  # Turns on etcd's authentication, and ends. It follows the nodes, because those that lack the password lose their coordinator.
+  secure-etcd:
+    image: orbitkv:local
+    pull_policy: never
+    restart: on-failure
+    depends_on: [node-1, node-2, node-3]
+    entrypoint: [node, /etc/orbit/secure-etcd.mjs]
+    environment: { ETCD_URLS: "http://etcd:2379", ORBIT_CLUSTER_COORDINATOR_PASSWORD: *etcd-password }
+    volumes: ["../helm/orbitkv/files/secure-etcd.mjs:/etc/orbit/secure-etcd.mjs:ro"]
 
   prometheus:
     image: prom/prometheus:v3.5.0

@@ -82,7 +82,7 @@ async function steps(where: readonly string[], folder: string): Promise<void> {
   assert.deepEqual(JSON.parse(missingJson.stdout), { key: 'nobody', found: false })
 
   await orbitOk(['put', '--ttl', '1h', 'later', 'x', ...where], options)
-  await orbitOk(['put', '--ttl', '1', 'soon', 'x', ...where], options)
+  await orbitOk(['put', '--ttl', '1ms', 'soon', 'x', ...where], options)
   assert.equal((await orbitOk(['get', 'later', ...where], options)).stdout, 'x')
   assert.equal((await orbit(['get', 'soon', ...where], options)).code, 1, 'expired after a millisecond')
 

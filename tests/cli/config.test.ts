@@ -120,7 +120,7 @@ test('check finds files that would prevent startup', async (context) => {
 
 test('check finds unusable settings that look valid, and creates nothing', async (context) => {
   const folder = temporaryFolder(context).path
-  writeFileSync(join(folder, 'users.acl'), 'user ada on >pw\n')
+  writeFileSync(join(folder, 'users.acl'), 'user default on nopass\n')
   writeFileSync(join(folder, 'ca.pem'), '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n')
   const cases: [Record<string, string>, string | undefined][] = [
     [{ ORBIT_REDIS_HOST: '0.0.0.0', ORBIT_REDIS_ACL_FILE: 'users.acl' }, 'redis.host'],

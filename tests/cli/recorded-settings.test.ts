@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import { type TestContext, test } from 'node:test'
-import { GiB, hour, KiB, MiB } from '@orbitkv/base'
+import { hour, KiB, MiB } from '@orbitkv/base'
 import { runInProcess } from '@orbitkv/node/in-process'
 import { realClock } from '@orbitkv/runtime'
 import { ClassicLevel } from 'classic-level'
@@ -124,11 +124,14 @@ test('backups, restores, conversions and repairs carry the record', async (t) =>
     assert.deepEqual(optionsIn(`${folder}/${name}`), recorded, name)
 })
 
-test('config show names what commands take from the record, and sets none of it', async (t) => {
+test('config show names what comes from the record, and sets none of it', async (t) => {
   const { folder, run, hasHistory } = await programStore(t, { historyMs: 48 * hour })
   const { stdout } = await run('config show')
-  assert.match(stdout, /^# Commands use historyMs = 172800000 from the record.*\n.*\nhistory_ms = "3600000ms"$/m)
-  assert.doesNotMatch((await run('config show', { ORBIT_STORE_HISTORY_MS: '2h' })).stdout, /Commands use/)
+  assert.match(
+    stdout,
+    /^# Unless it is set, historyMs = 172800000 comes from the record.*\n.*\nhistory_ms = "3600000ms"$/m,
+  )
+  assert.doesNotMatch((await run('config show', { ORBIT_STORE_HISTORY_MS: '2h' })).stdout, /Unless it is set/)
   const inJson = async (env = {}) =>
     JSON.parse((await run('config show --json', env)).stdout)
       .values.filter((entry: object) => 'recorded' in entry)
@@ -185,28 +188,15 @@ test('an import from etcd keeps the history, and no recorded limit refuses it', 
   assert.ok(await hasHistory())
 })
 
-test('each setting that the check advises is valid, keeps the recorded value and ends the note', async (t) => {
-  const cases = [
-    ['mmap', 'zstd', 64 * KiB, 1],
-    ['mmap', 'zstd', 1.5 * GiB, 2],
-    ['lsm_tree', 'None', 5 * GiB, 5],
-    ['rocksdb', 'none', 3000 * GiB, 3000],
-  ] as const
-  for (const [backend, compression, storedBytesMax, gibibytes] of cases) {
-    const folder = temporaryFolder(t).path
-    await (await open(`${folder}/data`, { ...recorded, backend, storedBytesMax })).close()
-    const check = async (lines: string[]) => {
-      fs.writeFileSync(`${folder}/orbit.toml`, [`persistence.backend = "${backend}"`, ...lines].join('\n'))
-      return JSON.parse((await runInProcess(['config', 'check', '--json', '--data', 'data'], { folder })).stdout)
-    }
-    const notes: { key: string; note: string }[] = (await check([])).notes
-    const after = await check(notes.flatMap(({ note }) => note.split(', set ')[1].split(' and ')))
-    assert.deepEqual([after.faults, after.notes], [[], []])
-    assert.deepEqual(
-      notes.map(({ key }) => after.values.find((value: { key: string }) => value.key === key).value),
-      [48 * hour, 2_000_000, 5_000_000, 900 * MiB, false, compression, gibibytes, 12 * MiB],
-    )
-  }
+test('a server keeps the recorded history and the record, until a setting says otherwise', async (t) => {
+  const { folder, hasHistory } = await programStore(t, { historyMs: 48 * hour })
+  const server = await startServer([], { folder, env: garbage })
+  t.after(() => server.stop('SIGKILL'))
+  await orbitOk(['put', 'other', 'value', '--url', server.url])
+  await server.stop()
+  assert.deepEqual([optionsIn(`${folder}/data`), await hasHistory()], [{ historyMs: 48 * hour }, true])
+  await (await startServer([], { folder, env: { ORBIT_STORE_HISTORY_MS: '1h' } })).stop()
+  assert.deepEqual(optionsIn(`${folder}/data`), { historyMs: hour })
 })
 
 test('a store without chosen settings has no record, and one that drops them records that', async (t) => {
@@ -238,20 +228,22 @@ test('the check foretells each start that the directory would refuse', async (t)
     const ports = { ORBIT_REDIS_PORT: '0', ORBIT_MONITORING_ENABLED: 'false' }
     const options = { folder, env: { ...ports, ...settings, ORBIT_DATA_DIR: `${folder}/${data}` } }
     const check = await runInProcess(['config', 'check'], options)
-    const [, cause] = /a server will not start: (.*)/.exec(check.stdout) ?? assert.fail(check.stdout)
-    assert.equal(check.code, 0)
+    const [, cause] = /^error .*? = \S+: (.*)/m.exec(check.stdout) ?? assert.fail(check.stdout)
+    assert.equal(check.code, 3)
     assert.ok((await runInProcess(['serve'], options)).stderr.includes(cause), cause)
   }
   const notes = async (toml: string, env = {}) => {
     fs.writeFileSync(`${folder}/orbit.toml`, toml)
-    return (await runInProcess(['config', 'check'], { folder, env })).stdout.match(/^note .*/gm)?.join('\n') ?? ''
+    return (
+      (await runInProcess(['config', 'check'], { folder, env })).stdout.match(/^(note|error) .*/gm)?.join('\n') ?? ''
+    )
   }
   const inFile = `persistence.mmap.data_dir = "${folder}/two"\n`
   assert.equal(await notes(`${inFile}server.workers = 2\nstore.history_ms = "1h"`), '')
-  assert.match(await notes(inFile), /last written with historyMs = 172800000/)
-  assert.match(await notes(inFile, { ORBIT_DATA_DIR: `${folder}/new` }), /new has no store.*two has one/)
+  assert.equal(await notes(inFile), '')
+  assert.match(await notes(inFile, { ORBIT_DATA_DIR: `${folder}/new` }), /no store in \S+new, but .*two has one/)
   const ofBackend = `persistence.backend = "lsm_tree"\npersistence.lsm_tree.data_dir = "${folder}/new"`
-  assert.match(await notes(inFile + ofBackend), /new has no store.*two has one/)
+  assert.match(await notes(inFile + ofBackend), /no store in \S+new, but .*two has one/)
 })
 
 test('a server records its settings, its address in a container and its backups', async (t) => {

@@ -82,7 +82,9 @@ test('an actor module runs an import whose names it never mentions, but none of 
   assert.deepEqual(ran, ['setup'])
 })
 
-test('SIGHUP ends a server', async (t) => {
+test('a server outlives SIGHUP', async (t) => {
   const server = await startServer(['--data', temporaryFolder(t).path])
-  assert.equal((await server.stop('SIGHUP')).signal, 'SIGHUP')
+  server.run.child.kill('SIGHUP')
+  assert.equal((await fetch(server.listeners.metrics)).status, 200)
+  assert.equal((await server.stop()).code, 0)
 })

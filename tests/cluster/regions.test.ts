@@ -2,13 +2,11 @@
 
 import assert from 'node:assert/strict'
 import { globSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { test } from 'node:test'
 import { connect } from '@orbitkv/client'
 import { schemas } from '@orbitkv/node'
 import { asDatabase, utf8 } from 'orbitkv'
 import { RawClient } from '../redis/resp.ts'
-import { temporaryFolder } from '../support/files.ts'
 import { parseDocument, preferThisProcess } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
 import { missingEtcd } from './harness.ts'
@@ -17,9 +15,7 @@ import { failOver, startRegions } from './region-drill.ts'
 preferThisProcess()
 
 test('a standby region', { skip: missingEtcd }, async (t) => {
-  const usersFile = join(temporaryFolder(t).path, 'users.acl')
-  writeFileSync(usersFile, 'user ada on >password\n')
-  const regions = await startRegions(t, 1, 50, { ORBIT_REDIS_ACL_FILE: usersFile })
+  const regions = await startRegions(t, 1, 50)
   const { primary, standby, command } = regions
   const [node] = standby.nodes
 
@@ -56,19 +52,13 @@ test('a standby region', { skip: missingEtcd }, async (t) => {
     await assert.rejects(missing.ready(), { code: 'region.read_only' })
   })
 
-  await t.test('warns that it lacks the configured users of its primary', async () => {
-    await eventually(() => node.output.includes('run ACL SETUSER default on the primary'))
-  })
-
-  await t.test('refuses a change of users that its primary would undo', async (t) => {
+  await t.test('has the stored users of its primary, and refuses to change them', async (t) => {
     const [east, west] = await Promise.all([primary.nodes[0], node].map(({ ports }) => RawClient.connect(ports.redis)))
     t.after(() => east.close())
     t.after(() => west.close())
-    assert.deepEqual(await west.call('ACL', 'SETUSER', 'grace'), { status: 'OK' })
-    await east.call('ACL', 'SETUSER', 'default')
+    await east.ok('ACL', 'SETUSER', 'ada')
     await eventually(async () => JSON.stringify(await west.call('ACL', 'USERS')).includes('ada'))
     assert.match(JSON.stringify(await west.call('ACL', 'DELUSER', 'ada')), /read-only standby/)
-    assert.deepEqual(await west.call('ACL', 'SETUSER', 'ada', 'on'), { status: 'OK' })
   })
 
   await t.test('will take read leases, as its primary does', async () => {

@@ -49,7 +49,7 @@ test('the surroundings of a cluster change', { skip }, async (t) => {
     [`ORBIT_CLUSTER_${prefix}_CA_CERT_FILE`]: authority.certificateFile,
   })
   const writeFiles = (): void => {
-    fs.writeFileSync(at('users.acl'), 'user ada on >secret ~* +@all\n')
+    fs.writeFileSync(at('users.acl'), 'user default on nopass ~* &* +@all\n')
     fs.writeFileSync(at('orbit.toml'), '[cluster]\nreplicas = 3\nshards = 3\nreplace_after = "1h"\n')
     for (const use of ['peer', 'client']) issue(use)
   }
@@ -300,7 +300,7 @@ test('a node starts with an expired certificate and with too many users', { skip
   const cluster = new TestCluster(t, { size: 1, etcd: { args: ['--max-request-bytes=200000'] } })
   const file = join(cluster.directory, 'users.acl')
   const tenants = Array.from({ length: 2000 }, (_, index) => `user t${index} on >secret ~t${index}:* +@read +@write\n`)
-  fs.writeFileSync(file, tenants.join(''))
+  fs.writeFileSync(file, `user default on nopass ~* +@all\n${tenants.join('')}`)
   const authority = makeAuthority(cluster.directory, 'own')
   const { certificate, certificateFile, keyFile } = authority.issue('peer')
   const signer = ['-CA', authority.certificateFile, '-CAkey', authority.keyFile]
@@ -333,25 +333,12 @@ test('a node starts with an expired certificate and with too many users', { skip
     await eventually(() => /a problem has ended.*cannot-restart/.test(node.output))
   })
 
-  await t.test("users that exceed etcd's requests are revoked in their file", async () => {
-    const remedy = /edit it and restart each node/
-    await eventually(() => remedy.test(node.output))
-    await assert.rejects(connect().acl('DELUSER', 't0'), remedy)
-    fs.writeFileSync(file, tenants.slice(1).join(''))
-    await node.kill('SIGTERM')
-    await start()
-    await assert.rejects(connect().auth('t0', 'secret'), /WRONGPASS/)
-  })
-
-  await t.test("users that nearly fill etcd's requests cannot grow, but can be revoked", async () => {
+  await t.test("users that exceed etcd's requests can be changed, since the coordinator holds none", async () => {
     const redis = connect()
-    fs.writeFileSync(file, tenants.slice(1, 1000).join(''))
+    assert.equal(await redis.acl('SETUSER', 'newcomer', 'on', '>secret'), 'OK')
+    fs.writeFileSync(file, `user default on nopass ~* +@all\n${tenants.slice(1).join('')}`)
     assert.equal(await redis.acl('LOAD'), 'OK')
-    await assert.rejects(redis.acl('SETUSER', 'newcomer', 'on'), /--max-request-bytes/)
-    await assert.rejects(redis.acl('SETUSER', 't1', '~more:*'), /--max-request-bytes/)
-    for (const rules of ['-get', '-@write', 'resetkeys', 'resetpass >new', 'off', 'reset'])
-      assert.equal(await redis.acl('SETUSER', 't1', ...rules.split(' ')), 'OK')
-    assert.equal(await redis.acl('DELUSER', 't2'), 1)
-    for (const name of ['t1', 't2']) await assert.rejects(redis.auth(name, 'secret'), /WRONGPASS/)
+    await assert.rejects(redis.auth('t0', 'secret'), /WRONGPASS/)
+    assert.equal(await redis.auth('newcomer', 'secret'), 'OK')
   })
 })

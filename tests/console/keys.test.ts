@@ -15,12 +15,11 @@ const everyByte = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte))
 test('the console on a server with users', { skip: noChromium }, async (t) => {
   const launching = launch()
   t.after(async () => (await launching).close())
-  const env = { ORBIT_REDIS_REQUIREPASS: password }
   const server = await startServer(['--http-port', '0', '--etcd-port', '0', '--workers', '2'], {
     folder: temporaryFolder(t).path,
-    env,
   })
-  const redis = new Redis({ host: '127.0.0.1', port: server.port, password, retryStrategy: () => null })
+  const redis = new Redis({ host: '127.0.0.1', port: server.port, retryStrategy: () => null })
+  await redis.config('SET', 'requirepass', password)
   t.after(() => server.stop())
   const { url } = JSON.parse((await server.run.says(/^.*\n/))[0]).http
   await Promise.all(Array.from({ length: 150 }, (_, i) => redis.set(`app:${1000 + i}`, `value ${i}`)))

@@ -250,6 +250,11 @@ test('on a real API server', { skip: noKubernetes || missingEtcd || noMinio || n
         tls_key_file: '/etc/orbit/secrets/tls.key',
         tls_ca_cert_file: '/etc/orbit/secrets/ca.crt',
       },
+      cluster: {
+        tls_cert_file: '/etc/orbit/secrets/tls.crt',
+        tls_key_file: '/etc/orbit/secrets/tls.key',
+        tls_ca_cert_file: '/etc/orbit/secrets/ca.crt',
+      },
     },
   }
   await kubectl(
@@ -405,10 +410,15 @@ test('on a real API server', { skip: noKubernetes || missingEtcd || noMinio || n
   })
 
   await t.test('an etcd pod that has lost its volume joins again under a new id', async () => {
-    const call = async (pod: number, path: string, body = {}): Promise<Resource> => {
-      const request = { method: 'POST', body: JSON.stringify(body) }
+    const post = async (pod: number, path: string, body: object, headers = {}): Promise<Resource> => {
+      const request = { method: 'POST', headers, body: JSON.stringify(body) }
       return (await fetch(`http://${containers.address(pods[pod].host)}:2379/v3/${path}`, request)).json()
     }
+    const call = async (pod: number, path: string, body = {}): Promise<Resource> => {
+      const login = { name: 'root', password: atob(secret.data['etcd-password']) }
+      return post(pod, path, body, { authorization: (await post(pod, 'auth/authenticate', login)).token })
+    }
+    assert.match((await post(0, 'kv/range', { key: btoa('key') })).message, /user name is empty/)
     const before = (await call(2, 'maintenance/status')).header
     await running[2].daemon.wipe()
     running.push(await startPod(pods[2]))

@@ -34,16 +34,16 @@ function composeServices(env: Env, ...flags: string[]): Record<string, Service> 
 }
 
 test('compose refuses to start without a password', { skip }, () => {
-  assert.throws(() => composeServices({ CLUSTER_SECRET: 'x' }), /set PASSWORD/)
+  assert.throws(() => composeServices({ CLUSTER_SECRET: 'x', ETCD_PASSWORD: 'x' }), /set PASSWORD/)
 })
 
 test('one service builds the image', { skip }, () => {
-  const services = Object.values(composeServices({ PASSWORD: 'x', CLUSTER_SECRET: 'x' }))
+  const services = Object.values(composeServices({ PASSWORD: 'x', CLUSTER_SECRET: 'x', ETCD_PASSWORD: 'x' }))
   assert.equal(services.filter((service) => 'build' in service).length, 1)
 })
 
 test("the backup's keys come from the shell, unless an operator's env_file has them", { skip }, (t) => {
-  const env = { PASSWORD: 'x', CLUSTER_SECRET: 'x' }
+  const env = { PASSWORD: 'x', CLUSTER_SECRET: 'x', ETCD_PASSWORD: 'x' }
   const keysOf = ({ 'node-1': { environment } }: Record<string, Service>) => [
     environment?.ORBIT_BACKUP_KEY,
     environment?.AWS_ACCESS_KEY_ID,
@@ -70,16 +70,24 @@ test('compose forms a cluster, and every dashboard query has data', { skip }, as
     BACKUP_TARGET: join(folder, 'backups'),
     PASSWORD: password,
     CLUSTER_SECRET: 'a secret for tests only',
+    ETCD_PASSWORD: 'for the coordinator',
   })
   const containers = new Containers(t, Object.keys(services))
   const starting = Object.entries(services).map(([name, { entrypoint, environment, volumes }]) => {
     for (const { source, target } of volumes.filter(({ type }) => type === 'bind')) {
       containers.write(name, target, readFileSync(source, 'utf8').replaceAll('_interval: 15s', '_interval: 250ms'))
     }
+    if (name === 'secure-etcd') return undefined
     const env = entrypoint ? {} : { ...image.env, ...environment, ...features }
     return containers.container(name, entrypoint ?? image.command, env, /serves|ready to (serve|receive)/).start()
   })
   await Promise.all(starting)
+  // The nodes run already, as they do when a cluster whose etcd was open is upgraded.
+  const { entrypoint, environment } = services['secure-etcd']
+  for (let run = 0; run < 2; run++) await containers.run('secure-etcd', entrypoint!, environment!)
+  const range = { method: 'POST', body: JSON.stringify({ key: btoa('key') }) }
+  const refusal = await fetch(`http://${containers.address('etcd')}:2379/v3/kv/range`, range)
+  assert.match(await refusal.text(), /user name is empty/)
   const host = containers.address('node-1')
   const [, ...healthCheck] = services['node-1'].healthcheck.test.map((word) => word.replace('127.0.0.1', host))
   await eventually(() => containers.run('node-1', healthCheck, {}).then(() => true))

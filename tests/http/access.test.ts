@@ -249,7 +249,7 @@ test('one server, every interface', async (t) => {
   })
 
   await t.test('the audit log has logins, user changes and administration, and no secret', async () => {
-    await admin.call('CONFIG', 'SET', 'requirepass', 'admin-password', 'timeout', '0')
+    await assert.rejects(admin.call('CONFIG', 'SET', 'requirepass', 'admin-password', 'timeout', '0'), /declared by/)
     const headers = { authorization: `Basic ${btoa('viewer:pw')}` }
     await fetch(`${server.listeners.http.url}/v1/backups`, { method: 'POST', headers, body: '{}' })
     const text = readFileSync(join(folder, 'audit.jsonl'), 'utf8')

@@ -70,7 +70,7 @@ for (const [backend, syncMode, directCommits, upkeep] of [
   ['btree', 'interval', 'on', /write.*data\.mdb/],
   ['rocksdb', 'always', 'on', /O_CREAT.*\.sst/],
 ] as const) {
-  test(`${backend}, sync mode ${syncMode}: commits, upkeep, ACL SAVE and the audit log make none`, {
+  test(`${backend}, sync mode ${syncMode}: commits, upkeep, a change of users and the audit log make none`, {
     skip,
   }, async (t) => {
     const folder = temporaryFolder(t).path
@@ -80,7 +80,6 @@ for (const [backend, syncMode, directCommits, upkeep] of [
       ORBIT_PERSISTENCE_BACKEND: backend,
       ORBIT_PERSISTENCE_MMAP_SYNC_MODE: syncMode,
       ORBIT_STORE_DIRECT_COMMITS: directCommits,
-      ORBIT_REDIS_ACL_FILE: 'users.acl',
       ORBIT_ACCESS_AUDIT_FILE: 'audit.log',
     }
     const server = await startServer(['--data', 'data'], { folder, env, ...trace.options })
@@ -90,12 +89,10 @@ for (const [backend, syncMode, directCommits, upkeep] of [
     trace.skipStartup(server.run.output)
 
     await redis.acl('SETUSER', 'ada')
-    await redis.acl('SAVE')
     await eventually(async () => {
       for (let write = 0; write < 200; write++) await redis.set(`key-${write % 20}`, value)
       return (
-        [/unlink.*log-00.*\.log"/, upkeep, /audit/, /users/].every((pattern) => trace.calls(pattern).length > 0) ||
-        undefined
+        [/unlink.*log-00.*\.log"/, upkeep, /audit/].every((pattern) => trace.calls(pattern).length > 0) || undefined
       )
     })
     assert.ok(trace.calls(/O_CREAT.*\.log/).length >= 5, 'segments were started')

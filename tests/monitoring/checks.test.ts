@@ -48,7 +48,6 @@ test('empty, cut and foreign files leave the old contents in use, and the status
     ORBIT_HTTP_TLS: 'true',
     ORBIT_ORDERS_TLS: 'true',
     ORBIT_REDIS_ACL_FILE: 'users.acl',
-    ORBIT_SERVER_RELOAD_ON_SIGHUP: 'true',
   }
   const write = (name: string, text: string): void => writeFileSync(join(folder, name), text)
   for (const [name, text] of Object.entries(texts)) {
@@ -141,8 +140,9 @@ test('the check names each setting with which a start fails', { skip }, async (t
   for (const [index, [reason, settings]] of cases.entries()) {
     const all = { REDIS_PORT: 0, MONITORING_METRICS_ENDPOINT: 0, DATA_DIR: `data-${index}`, ...settings }
     const env = Object.fromEntries(Object.entries(all).map(([name, value]) => [`ORBIT_${name}`, String(value)]))
-    const { stdout } = await orbitOk(['config', 'check'], { folder, env })
-    assert.match(stdout.match(/^note .*a server will not start.*/m)?.[0] ?? stdout, reason)
+    const { stdout, code } = await orbit(['config', 'check'], { folder, env })
+    assert.match(stdout.match(/^error .*/m)?.[0] ?? assert.fail(stdout), reason)
+    assert.equal(code, 3)
     assert.notEqual((await orbit(['serve'], { folder, env })).code, 0)
   }
   const apart = { ORBIT_HTTP_PORT: '7379', ORBIT_HTTP_HOST: '127.0.0.2', ORBIT_ETCD_PORT: '9090' }
@@ -171,11 +171,11 @@ test('create_if_missing = false refuses an empty start on every backend, and cre
   const env = { ORBIT_PERSISTENCE_MMAP_CREATE_IF_MISSING: 'false', ORBIT_REDIS_PORT: '0' }
   for (const backend of ['mmap', 'lsm_tree', 'btree', 'rocksdb']) {
     const options = { folder, env: { ...env, ORBIT_PERSISTENCE_BACKEND: backend } }
-    assert.match((await orbitOk(['config', 'check'], options)).stdout, /will not start: there is no store/)
+    assert.match((await orbit(['config', 'check'], options)).stdout, /^error .*there is no store/m)
   }
   assert.match((await orbit(['serve', '--metrics-port=0'], { folder, env })).stderr, /cli\.store_required/)
   assert.equal(existsSync(join(folder, 'data')), false)
-  await orbitOk(['put', 'key', 'v', '--data', 'data'], { folder })
+  await (await startServer(['--new'], { folder, env })).stop()
   await (await startServer(['--etcd-port=0'], { folder, env })).stop()
 })
 

@@ -16,9 +16,9 @@ test('a server with two workers gives a bundle without secrets or keys, and relo
   const acl = join(path, 'users.acl')
   const admin = 'user default on >sesame ~* &* +@all\n'
   writeFileSync(acl, admin)
-  const env = { ORBIT_REDIS_ACL_FILE: acl, ORBIT_REDIS_PASSWORD: 'sesame', ORBIT_REDIS_REQUIREPASS: 'sesame' }
+  const env = { ORBIT_REDIS_ACL_FILE: acl, ORBIT_REDIS_PASSWORD: 'sesame', ORBIT_CLUSTER_SECRET: 'sesame' }
   const server = await startServer(['--data', join(path, 'data'), '--workers', '2', '--http-port', '0'], {
-    env: { ...env, ORBIT_SERVER_RELOAD_ON_SIGHUP: 'true', ORBIT_ACCESS_AUDIT_FILE: join(path, 'audit.log') },
+    env: { ...env, ORBIT_ACCESS_AUDIT_FILE: join(path, 'audit.log') },
   })
   t.after(() => server.stop())
   const redis = new Redis(server.port, '127.0.0.1', { password: 'sesame' })

@@ -186,17 +186,16 @@ test('a full disk is reported until it has room again', { skip: noPromtool }, as
   await server.logs(/the problem has ended kind=disk-full/)
 })
 
-test('handshakes raise no alert, but a start on the wrong directory and refused writes do', {
+test('handshakes raise no alert, but refused writes do', {
   skip: noPromtool,
 }, async (t) => {
   const folder = temporaryFolder(t).path
-  await orbitOk(['put', 'key', 'v', '--data', 'intended'], { folder })
-  const env = { ORBIT_DATA_DIR: 'intended', ORBIT_STORE_INDEX_BYTES_MAX: '1MiB' }
+  const env = { ORBIT_STORE_INDEX_BYTES_MAX: '1MiB' }
   const server = await serve(t, [], { folder, env })
   const before = await server.metrics()
   await assert.rejects(server.redis.call('CLIENT', 'MAINT_NOTIFICATIONS', 'ON'))
   const alerts = firingAlerts(await server.metrics(), before).filter((alert) => !/DiskHigh|Latency/.test(alert))
-  assert.deepEqual(alerts, ['OrbitNodeWarning/other-directory'])
+  assert.deepEqual(alerts, [])
 
   await assert.rejects(async () => {
     for (let round = 0; ; round++) await server.redis.mset(Array.from({ length: 4000 }, (_, key) => `${round}:${key}`))

@@ -88,7 +88,7 @@ test('a restart is judged by the configuration that it would read', async (t) =>
   const move = (from: string, to: string): void => {
     for (const type of ['acl', 'pem']) fs.renameSync(join(folder, `${from}.${type}`), join(folder, `${to}.${type}`))
   }
-  fs.writeFileSync(join(folder, 'old.acl'), 'user ada on\n')
+  fs.writeFileSync(join(folder, 'old.acl'), 'user default on nopass ~* +@all\n')
   fs.copyFileSync(certificateFile, join(folder, 'old.pem'))
   configure('old')
   const { run } = await serve(t, { folder })
@@ -158,41 +158,4 @@ test('an idle embedded store looks its files up off the event loop, and writes n
   await eventually(() => calls(/stat.*\.log"/).length >= 3)
   assert.deepEqual(calls(new RegExp(`^${run.child.pid} .*\\.(log|json)`)), [])
   assert.deepEqual(calls(/^\d+ +\w*(write|sync|rename|unlink|alloc|trunc)|O_CREAT/), [])
-})
-
-test('a server names a password that has no effect, and a revocation that its file would undo', async (t) => {
-  const folder = temporaryFolder(t).path
-  const kept = 'user default on >former ~* +@all\n'
-  fs.writeFileSync(join(folder, 'users.acl'), `${kept}user leaver on >secret\n`)
-  const env = {
-    ORBIT_REDIS_ACL_FILE: 'users.acl',
-    ORBIT_SERVER_RELOAD_ON_SIGHUP: 'true',
-    ORBIT_REDIS_REQUIREPASS: 'new',
-  }
-  const check = await orbitOk(['config', 'check'], {
-    folder,
-    env: { ...env, ORBIT_REDIS_ACL_FILE: `${folder}/users.acl` },
-  })
-  assert.match(check.stdout, /^note .*requirepass has no effect/m)
-  const { run, url, listeners, stop } = await startServer(['--data=data', '--http-port=0', '--workers=2'], {
-    folder,
-    env,
-  })
-  t.after(() => stop('SIGKILL'))
-  const redis = new Redis(url, { password: 'former', retryStrategy: null }).on('error', () => {})
-  const headers = { authorization: `Basic ${btoa('default:former')}`, connection: 'close' }
-  const status = async () => (await fetch(`${listeners.http.url}/v1/status`, { headers })).text()
-  await run.says(/warn .*requirepass has no effect/, 'stderr')
-  await redis.acl('DELUSER', 'leaver')
-  await run.says(/warn .*users\.acl differs .* users=leaver/, 'stderr')
-  for (let request = 0; request < 8; request++) assert.match(await status(), /"healthy".*users\.acl differs/)
-  run.child.kill('SIGHUP')
-  await run.says(/warn .*brought back .* users=leaver/, 'stderr')
-
-  await redis.acl('DELUSER', 'leaver')
-  fs.writeFileSync(join(folder, 'users.acl'), kept)
-  await eventually(async () => !(await status()).includes('differs'))
-  run.child.kill('SIGHUP')
-  await run.says(/reloaded the users.*reloaded the users/s, 'stderr')
-  assert.deepEqual(await redis.acl('USERS'), ['default'])
 })

@@ -1,4 +1,4 @@
-/** Open access and lasting troubles raise a warning, leave the server healthy, and end with the remedy that they name. */
+/** Lasting troubles raise a warning, leave the server healthy, and end with the remedy that they name. */
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
@@ -42,36 +42,6 @@ function place(t: TestContext, env: Record<string, string> = {}) {
   }
 }
 
-test('an open default user, and a deleted user that a restart brings back', async (t) => {
-  const { serve, write, notes } = place(t, { ORBIT_REDIS_ACL_FILE: 'users.acl' })
-  const listed = (...names: string[]): string => names.map((name) => `user ${name} on >secret ~* +@all\n`).join('')
-  write('users.acl', `${listed('leaver', 'returner')}user app on >secret ~app:* +@all\n`)
-  assert.match(
-    await notes(),
-    /does not list the default user.*\n.*user app is limited to some keys, but may flush all.*$/,
-  )
-  let server = await serve()
-  await server.warnsOf('open-default')
-  assert.equal(await server.client().acl('DELUSER', 'leaver', 'returner', 'app'), 3)
-  write('users.acl', `user default on nopass ~* +@all\n${listed('leaver', 'returner')}`)
-  await server.stop()
-  assert.match(await notes(), /^[^\n]*brings back users.*: leaver returner$/)
-
-  await (await serve()).stop()
-  server = await serve('--shards=1')
-  await server.run.says(/warn .*brings back .*users="leaver returner"/, 'stderr')
-  await server.warnsOf('user-returned')
-  await server.client().multi().acl('DELUSER', 'leaver').acl('SETUSER', 'returner', 'resetpass', '>new').exec()
-  await server.client().acl('SAVE')
-  await server.warnsOf()
-  await server.stop()
-  write(
-    'users.acl',
-    `user default off\n${listed('leaver', 'returner')}user app on >secret ~app:* +@all -flushall -flushdb\n`,
-  )
-  assert.equal(await notes(), '')
-})
-
 test('an ACL file may name the commands of Redis that are absent here, and a misspelt one is named', async (t) => {
   const env = { ORBIT_REDIS_ACL_FILE: 'users.acl' }
   const { folder, serve, write } = place(t, env)
@@ -81,13 +51,15 @@ test('an ACL file may name the commands of Redis that are absent here, and a mis
   )
   const { client, stop } = await serve()
   await assert.rejects(client({ username: 'app', password: 'one' }).flushall(), /NOPERM/)
-  assert.match(String(await client().acl('LIST')), /user replica .* -@all \+ping$/)
+  assert.match(String(await client({ username: 'app', password: 'one' }).acl('LIST')), /user replica .* -@all \+ping$/)
   await stop()
   write('users.acl', 'user app on >one -flushal\n')
   assert.match((await orbit(['config', 'check'], { folder, env })).stdout, /line 1: Unknown command.*'-flushal'/)
 })
 
-test('a certificate that names no user, and an authority that expires first', { skip: missingOpenssl() }, async (t) => {
+test('a certificate that names no user has no rights, and an authority that expires first', {
+  skip: missingOpenssl(),
+}, async (t) => {
   const env = {
     ORBIT_REDIS_REQUIREPASS: 'secret',
     ORBIT_ETCD_PORT: '0',
@@ -104,7 +76,7 @@ test('a certificate that names no user, and an authority that expires first', { 
   const ca = forAYear('server')
   write('server.pem', ca)
   write('clients.pem', authority.certificate)
-  assert.match(await notes(), /CN=own is valid only until.*\n.*has all rights on the etcd API/)
+  assert.match(await notes(), /CN=own is valid only until/)
   const server = await serve()
   await server.warnsOf('certificate-expiring')
   const expiry = Number(/^orbit_certificate_expiry_seconds.* (\d+)$/m.exec(await server.metrics())?.[1])
@@ -120,12 +92,9 @@ test('a certificate that names no user, and an authority that expires first', { 
         .on('error', reject)
         .end('{"key":"YQ=="}')
     })
-  assert.equal(await put(), 200)
-  await server.run.says(/warn .*has all rights.*names=newsletter/, 'stderr')
-  await server.warnsOf('unlimited-certificate')
-  await server.client({ password: 'secret' }).acl('SETUSER', 'newsletter', 'on', '>other', '~*', '+get')
-  await server.warnsOf()
   assert.equal(await put(), 403)
+  await server.client({ password: 'secret' }).acl('SETUSER', 'newsletter', 'on', '>other', '~*', '+@all')
+  assert.equal(await put(), 200)
 })
 
 test('a failing audit log, a lost backup target and a new store beside old backups', async (t) => {
@@ -146,32 +115,31 @@ test('a failing audit log, a lost backup target and a new store beside old backu
   assert.equal(await notes(), '')
 
   renameSync(join(folder, 'data'), join(folder, 'volume'))
-  assert.match(await notes(), /holds backups of another/)
-  server = await serve()
-  await server.warnsOf('other-backups')
+  assert.match((await orbit(['config', 'check'], { folder, env })).stdout, /^error .*holds backups/m)
+  await assert.rejects(serve(), /cli\.store_elsewhere/)
+  server = await serve('--new')
   await server.stop()
   rmSync(join(folder, 'data'), { recursive: true })
   renameSync(join(folder, 'volume'), join(folder, 'data'))
 
   env.ORBIT_BACKUP_TARGET = ''
-  server = await serve()
-  await server.warnsOf('backups-off')
-  await server.stop()
-  assert.match(await notes(), /backup\.target is no longer set/)
+  await assert.rejects(serve(), /backup\.target is no longer set/)
   write('orbit.toml', '[backup]\ntarget = ""\n')
+  await (await serve()).stop()
+  write('orbit.toml', '')
   assert.equal(await notes(), '')
 })
 
-test('a new sharded directory tells its own backups from those of an earlier one', async (t) => {
+test('a new sharded directory is refused beside the backups of an earlier one', async (t) => {
   const { folder, serve } = place(t, { ORBIT_BACKUP_TARGET: 'backups' })
   const first = await serve('--shards=2')
   await orbitOk(['backup', '--url', first.url])
-  assert.doesNotMatch((await first.stop()).stderr, /backups of another/)
+  await first.stop()
   rmSync(join(folder, 'data'), { recursive: true })
-  await (await serve('--workers=2')).warnsOf('other-backups')
+  await assert.rejects(serve('--workers=2'), /cli\.store_elsewhere/)
 })
 
-test('a first start does not wait for its backup target', async (t) => {
+test('a first start with --new does not wait for its backup target', async (t) => {
   const sockets: Socket[] = []
   let abandoned = 0
   const silent = createServer((socket) => {
@@ -190,7 +158,7 @@ test('a first start does not wait for its backup target', async (t) => {
     AWS_ACCESS_KEY_ID: 'id',
     AWS_SECRET_ACCESS_KEY: 'secret',
   })
-  assert.equal(await (await serve()).client().set('key', 'value'), 'OK')
+  assert.equal(await (await serve('--new')).client().set('key', 'value'), 'OK')
   await eventually(async () => sockets.length > 0)
   assert.equal(abandoned, 0)
 })

@@ -53,7 +53,6 @@ test('a sharded server over HTTP and gRPC', async (t) => {
     lister: '~orders:[*] +@all',
     named: '~orders:?* +@all',
     broad: '~[^_]* +@all',
-    leaver: '~* +@all',
   }
   const users = Object.entries(rights).map(([name, allowed]) => `user ${name} on >${name}-password ${allowed}\n`)
   writeFileSync(join(folder, 'users.acl'), `user default off\n${users.join('')}`)
@@ -361,11 +360,12 @@ test('a sharded server over HTTP and gRPC', async (t) => {
   })
 
   await t.test('streams end when their user is disabled', async () => {
+    const redis = new Redis({ host: '127.0.0.1', port: server.port, username: 'matcher', password: 'matcher-password' })
+    await redis.call('ACL', 'SETUSER', 'leaver', 'on', '>leaver-password', '~*', '+@all')
     const streams = [client.watchEvents!(wei, metadataOf('leaver')), client.executeStream!(metadataOf('leaver'))]
     streams[1].write({ commands: [] })
     await Promise.all(streams.map((stream) => once(stream, 'data')))
     const ends = streams.map((stream) => once(stream, 'error'))
-    const redis = new Redis({ host: '127.0.0.1', port: server.port, username: 'matcher', password: 'matcher-password' })
     await redis.call('ACL', 'SETUSER', 'leaver', 'off')
     redis.disconnect()
     for (const [error] of await Promise.all(ends)) assert.equal(error.code, status.UNAUTHENTICATED)

@@ -133,7 +133,6 @@ export const accessTable: Readonly<Record<string, readonly Command[]>> = {
     ['ACL', 'LOG', 'x'],
     ['ACL', 'LOG'],
     ['ACL', 'LOAD'],
-    ['ACL', 'SAVE'],
     ['ACL', 'nosuch'],
     ['ACL', 'HELP', 'x'],
   ],

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'
-import { copyFileSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import net from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -133,28 +133,23 @@ describe('TLS', { skip }, () => {
 })
 
 describe('users', () => {
-  test('a lost ACL file removes no user and opens no server, until the advised marker is deleted', async () => {
+  test('a lost ACL file removes no user and opens no server', async () => {
     const file = join(folder, 'lost.acl')
     const start = () => serve('lost', ['--acl-file', file])
+    await assert.rejects(start(), /lost.acl \(it does not exist\)/)
+    writeFileSync(file, 'user ada on >secret +@all\n')
     const server = await start()
-    assert.match(server.run.stderr, /the ACL file \S+lost.acl does not exist/)
     const client = await RawClient.connect(server.port)
-    await client.call('ACL', 'SETUSER', 'ada', 'on', '>secret', '+@all')
-    assert.deepEqual(await client.call('ACL', 'SAVE'), { status: 'OK' })
-    const users = await client.call('ACL', 'LIST')
+    await client.call('AUTH', 'ada', 'secret')
+    const users = await client.ok('ACL', 'LIST')
     renameSync(file, `${file}.old`)
     assert.match(JSON.stringify(await client.call('ACL', 'LOAD')), /lost.acl \(it does not exist\)/)
     writeFileSync(file, '# nobody\n')
     assert.match(JSON.stringify(await client.call('ACL', 'LOAD')), /it lists no user/)
-    assert.deepEqual(await client.call('ACL', 'LIST'), users)
+    assert.deepEqual(await client.ok('ACL', 'LIST'), users)
     client.close()
     await server.stop()
-
-    await assert.rejects(start(), /lists no user, but this server has had users/)
-    rmSync(file)
-    await assert.rejects(start(), /does not exist, but this server has had users/)
-    rmSync(join(folder, 'lost/has-users'))
-    await (await start()).stop()
+    await assert.rejects(start(), /it lists no user/)
   })
 
   test('users are loaded from the configured file, and no password is shown anywhere', async () => {
@@ -179,11 +174,10 @@ describe('users', () => {
         await client.call('CLIENT', 'LIST'),
         await client.call('INFO', 'everything'),
         server.run.stderr,
-        readFileSync(file, 'latin1'),
       ])
       for (const secret of ['topsecret', 'alsosecret', 'thirdsecret', 'fourthsecret'])
         assert.ok(!shown.includes(secret), secret)
-      assert.match(readFileSync(file, 'latin1'), /user eve on #[0-9a-f]{64}/)
+      assert.match(shown, /user eve on #[0-9a-f]{64}/)
       client.close()
     } finally {
       await server.stop('SIGKILL')

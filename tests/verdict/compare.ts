@@ -8,7 +8,6 @@
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { createHash } from 'node:crypto'
 import { once } from 'node:events'
 import fs from 'node:fs'
 import { createServer } from 'node:net'
@@ -27,7 +26,7 @@ import { coordinator, makeCertificates, Setup, takenPort } from './setups.ts'
 interface Verdict {
   readonly starts: boolean
   readonly ports: Door[]
-  readonly changes: { settings: string[]; users: string[] } | null
+  readonly changes: { settings: string[] } | null
 }
 
 interface Started {
@@ -45,7 +44,7 @@ const certificates = makeCertificates(top)
 await once(createServer().listen(takenPort, '127.0.0.1'), 'listening')
 const etcd = onPath('etcd') ? await startEtcd() : undefined
 const otherPorts = listeningPorts()
-const counts = { setups: 0, refused: 0, restarts: 0, refusedRestarts: 0, ports: 0, returned: 0, failed: 0 }
+const counts = { setups: 0, refused: 0, restarts: 0, refusedRestarts: 0, ports: 0, failed: 0 }
 
 async function startEtcd(): Promise<TestProcess> {
   const urls = [`--listen-client-urls=${coordinator}`, `--advertise-client-urls=${coordinator}`]
@@ -63,7 +62,7 @@ async function check({ folder, story }: Setup): Promise<Verdict> {
   }
   story.push(`check: ${JSON.stringify([faults, notes])}`)
   assert.equal(code, faults.length + notes.length > 0 ? 3 : 0)
-  assert.ok(verdict.starts || code === 3)
+  assert.equal(verdict.starts, faults.length === 0)
   return verdict
 }
 
@@ -80,7 +79,9 @@ async function start(setup: Setup, verdict: Verdict, runs: Run[]): Promise<Start
   const expected = [...new Set([...otherPorts, ...doors.map(({ port }) => port)])].sort((a, b) => a - b)
   assert.deepEqual(listeningPorts(), expected)
   for (const door of doors.filter(({ listener }) => listener !== 'peers')) {
-    assert.deepEqual(await tryDoor(door, certificates), door)
+    const isClosed =
+      setup.storedDefault !== undefined && !('redis.acl_file' in setup.settings) && door.listener !== 'metrics'
+    assert.deepEqual(await tryDoor(door, certificates), isClosed ? { ...door, withoutLogin: 'nobody' } : door)
     counts.ports++
   }
   const { host, port, tls } = doors.find(({ listener }) => listener.startsWith('redis'))!
@@ -97,38 +98,12 @@ async function start(setup: Setup, verdict: Verdict, runs: Run[]): Promise<Start
   return { run, redis: new Redis(options).on('error', () => {}), raised }
 }
 
-async function usersOf({ redis }: Started): Promise<Map<string, string>> {
-  const lines = (await redis.acl('LIST')) as string[]
-  return new Map(lines.map((line) => [line.split(' ')[1], line.split(' ').slice(2).join(' ')]))
-}
-
-/** Each user's name with each password that logs in. */
-function loginsOf(users: Map<string, string>): string[] {
-  const enabled = [...users].filter(([, rules]) => rules.startsWith('on '))
-  return enabled.flatMap(([name, rules]) =>
-    (rules.match(/#\w+|nopass/g) ?? []).map((password) => `${name} ${password}`),
-  )
-}
-
-/** Changes the running server and its files. Returns the logins that have worked meanwhile. */
-async function change(setup: Setup, server: Started, random: Random): Promise<Set<string>> {
+/** Changes the running server and its files. */
+async function change(setup: Setup, server: Started, random: Random): Promise<void> {
   const hasFile = 'redis.acl_file' in setup.settings
-  const commands = [
-    'ACL SETUSER shop resetpass >new',
-    'ACL SETUSER shop >second',
-    'ACL SETUSER shop off',
-    'ACL DELUSER shop',
-    'ACL SETUSER guest on >word',
-    'CONFIG SET requirepass other',
-  ]
-  const actions = [
-    ...commands,
-    'setting',
-    'password',
-    'slip',
-    ...(hasFile ? ['ACL SAVE', 'ACL SAVE', 'users', 'reload'] : []),
-  ]
-  const logins = new Set(loginsOf(await usersOf(server)))
+  const hadPassword = 'redis.requirepass' in setup.settings
+  if (hadPassword) setup.storedDefault = 'off'
+  const actions = ['command', 'setting', 'password', 'slip', ...(hasFile ? ['users', 'reload'] : [])]
   for (let count = random.between(1, 4); count > 0; count--) {
     const action = random.pick(actions)
     setup.story.push(action)
@@ -137,29 +112,18 @@ async function change(setup: Setup, server: Started, random: Random): Promise<Se
     else if (action === 'slip') setup.slip()
     else if (action === 'users') setup.writeUsers(random.pick(['', 'user default off\nuser shop on >edited ~* +get\n']))
     else if (action === 'reload') await reload(server)
-    else await server.redis.call(...(action.split(' ') as [string]))
-    for (const login of loginsOf(await usersOf(server))) logins.add(login)
+    else if (!hasFile && !hadPassword) {
+      await server.redis.config('SET', 'requirepass', 'other')
+      setup.storedDefault = 'other'
+    }
   }
   setup.save()
-  return logins
 }
 
 async function reload({ run }: Started): Promise<void> {
   const seen = run.stderr.length
   run.child.kill('SIGHUP')
   await eventually(() => /reload(ed)? the users/.test(run.stderr.slice(seen)))
-}
-
-/** Waits until the server has recorded these users as docs/formats/in-force-v1.md specifies. */
-async function untilRecorded({ folder }: Setup, directory: string, users: Map<string, string>): Promise<void> {
-  const digests = [...users].map(([name, rules]) => [
-    name,
-    createHash('sha256').update(rules).digest('hex').slice(0, 16),
-  ])
-  await eventually(() => {
-    const { running } = JSON.parse(/\{.*\}/s.exec(fs.readFileSync(join(folder, directory, 'in-force'), 'utf8'))![0])
-    return assert.deepEqual(running.users.sort(), digests.sort()) ?? true
-  })
 }
 
 async function compare(setup: Setup, random: Random, runs: Run[]): Promise<void> {
@@ -169,11 +133,10 @@ async function compare(setup: Setup, random: Random, runs: Run[]): Promise<void>
   if (first === undefined || setup.isCluster) return first?.redis.disconnect()
   const before = { ...setup.settings }
   const directoryOf = (settings: typeof before): string => String(settings['persistence.mmap.data_dir'] ?? 'data')
-  const logins = await change(setup, first, random)
-  const users = await usersOf(first)
-  await untilRecorded(setup, directoryOf(before), users)
+  await change(setup, first, random)
   // The record of a server is in its own directory, so a check of another cannot tell its ports from another program's.
   const isMoved = directoryOf(before) !== directoryOf(setup.settings)
+  if (isMoved) setup.storedDefault = undefined
   const whileRunning = isMoved ? undefined : await check(setup)
   const foresees = async (): Promise<boolean> =>
     (await first.raised())?.some((kind) => ['next-start', 'cannot-restart'].includes(kind)) ?? !whileRunning?.starts
@@ -184,22 +147,13 @@ async function compare(setup: Setup, random: Random, runs: Run[]): Promise<void>
   const second = await start(setup, whileRunning ?? (await check(setup)), runs)
   counts.restarts++
   if (second === undefined) counts.refusedRestarts++
-  if (second === undefined || whileRunning === undefined) return second?.redis.disconnect()
-  const loaded = await usersOf(second)
-  second.redis.disconnect()
+  second?.redis.disconnect()
+  if (second === undefined || whileRunning === undefined) return
   const differing = <Value>(one: Map<string, Value>, other: Map<string, Value>): string[] =>
     [...new Set([...one.keys(), ...other.keys()])].filter((name) => one.get(name) !== other.get(name)).sort()
   const defaults = { 'persistence.backend': 'mmap', 'redis.host': '127.0.0.1' }
   const [was, is] = [before, setup.settings].map((settings) => new Map(Object.entries({ ...defaults, ...settings })))
-  assert.deepEqual(whileRunning.changes?.users, differing(users, loaded))
   assert.deepEqual(whileRunning.changes?.settings.sort(), differing(was, is))
-  // A login that a reload has removed is back only if an edit has put it into the file again, which is a choice.
-  const hasReturned = loginsOf(loaded).some((login) => logins.has(login) && !loginsOf(users).includes(login))
-  if (hasReturned && !setup.story.includes('users') && !setup.story.includes('slip')) {
-    await second.run.says(/warn .*brings back.*kind=user-returned/, 'stderr')
-    counts.returned++
-  }
-  if (differing(users, loaded).length === 0) assert.ok(!(await second.raised())?.includes('user-returned'))
 }
 
 for (const seed of process.argv.slice(2).map(Number)) {

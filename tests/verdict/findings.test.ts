@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import fs from 'node:fs'
+import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { missingOpenssl } from '@orbitkv/runtime/certificates'
@@ -43,17 +44,17 @@ function place(t: TestContext, settings: Record<string, string> = {}) {
   }
 }
 
-test('the check ends with its findings, and only --strict fails for a note', async (t) => {
+test('the check ends with its findings, fails if a start would, and with --strict also for a note', async (t) => {
   const { run, write } = place(t)
   await run('put key value')
   for (const [toml, plainEnd, strictEnd] of [
     ['', /this machine\n\nok: orbit.toml\n$/, undefined],
     ['http.host = "127.0.0.1"', /has no effect.*\n\nok: orbit.toml\n$/, /\n1 note: orbit.toml\n$/],
-    ['server.workers = 2', /single store.*\n\nok: orbit.toml .*will not start.*\n$/, /\nwill not start: orbit.toml\n$/],
+    ['server.workers = 2', /single store.*\n\n1 error: orbit.toml\n$/, /\n1 error: orbit.toml\n$/],
   ] as const) {
     write('orbit.toml', toml)
     const [plain, strict] = [await run('config check'), await run('config check --strict')]
-    assert.deepEqual([plain.code, strict.code], [0, strictEnd ? 3 : 0])
+    assert.deepEqual([plain.code, strict.code], [toml.includes('workers') ? 3 : 0, strictEnd ? 3 : 0])
     assert.match(plain.stdout, plainEnd)
     assert.match(strict.stdout, strictEnd ?? plainEnd)
     assert.deepEqual(Object.keys(JSON.parse((await run('config check --json')).stdout)), [
@@ -67,69 +68,116 @@ test('the check ends with its findings, and only --strict fails for a note', asy
   assert.equal((await run('config show --strict')).code, 2)
 })
 
-test('ACL SAVE is no consent to open access, and keeps the consent of a person', async (t) => {
-  const settings = { ORBIT_REDIS_ACL_FILE: 'users.acl', ORBIT_SERVER_WORKERS: '2' }
-  const { serve, run, write, read, folder } = place(t, settings)
-  const marker = join(folder, 'users.acl.open')
-  write('users.acl', 'user admin on >secret ~* +@all\n')
-  let server = await serve()
-  for (let save = 0; save < 2; save++) await server.redis.acl('SAVE')
-  // Redis 6.2, Redis 7 and Valkey 9 refuse any other line, even a comment.
-  assert.match(read('users.acl'), /^(user .*\n)+$/)
-  await server.stop()
-  assert.match((await run('config check')).stdout, /^note .*ACL SAVE wrote the default user.*users\.acl\.open/m)
-  assert.deepEqual(JSON.parse((await run('config check --json')).stdout).notes, [])
-  server = await serve({ username: 'admin', password: 'secret' })
-  await server.warnsOf('open-default')
-  fs.rmSync(marker)
-  await server.warnsOf()
-  await server.redis.acl('SAVE')
-  assert.equal((await run('config check --strict')).code, 0)
-  for (const [rule, isMarked] of [
-    ['off', false],
-    ['on', true],
-    ['off', false],
-  ] as const) {
-    await server.redis.acl('SETUSER', 'default', rule)
-    await server.redis.acl('SAVE')
-    assert.equal(fs.existsSync(marker), isMarked)
+test('the check counts every user without a password, and refuses two declarations of the default user', async (t) => {
+  const { run, write } = place(t, { ORBIT_REDIS_ACL_FILE: 'users.acl' })
+  assert.match((await run('config check')).stdout, /^error .*it does not exist/m)
+  for (const [line, admitted] of [
+    ['user test on nopass', 'this machine'],
+    ['user test off nopass', 'nobody'],
+    ['user test on >secret', 'nobody'],
+  ]) {
+    write('users.acl', line)
+    assert.match((await run('config check')).stdout, new RegExp(`^Redis .* ${admitted}$`, 'm'))
+  }
+  write('users.acl', 'user default off')
+  write('orbit.toml', 'redis.requirepass = "secret"')
+  assert.match((await run('config check')).stdout, /^error .*both redis.requirepass and the ACL file/m)
+  assert.match((await run('serve')).stderr, /access\.two_defaults/)
+})
+
+test('a store that has had a password stays closed without the setting, until a line opens it', async (t) => {
+  const { serve, write } = place(t)
+  write('orbit.toml', 'redis.requirepass = "secret"')
+  await (await serve({ password: 'secret' })).stop('SIGKILL')
+  write('orbit.toml', '')
+  const closed = await serve({ enableReadyCheck: false })
+  await closed.run.says(/no user can log in/, 'stderr')
+  await assert.rejects(closed.redis.get('key'), /NOAUTH/)
+  await closed.stop()
+  write('orbit.toml', 'redis.acl_file = "users.acl"')
+  write('users.acl', 'user default on nopass ~* +@all')
+  assert.equal(await (await serve()).redis.get('key'), null)
+})
+
+test('an edit of the ACL file applies by itself on every worker, and an invalid one does not', async (t) => {
+  const { serve, write } = place(t, { ORBIT_REDIS_ACL_FILE: 'users.acl', ORBIT_SERVER_WORKERS: '2' })
+  const open = 'user default on nopass ~* +@all\n'
+  write('users.acl', `${open}user leaver on >secret +@all`)
+  const server = await serve()
+  write('users.acl', 'user default nonsense')
+  await server.run.says(/cannot reload the users/, 'stderr')
+  assert.deepEqual(await server.redis.acl('USERS'), ['default', 'leaver'])
+  write('users.acl', open)
+  await server.run.says(/reloaded the users/, 'stderr')
+  for (const { port } of server.listeners.workers) {
+    const worker = new Redis(port, '127.0.0.1')
+    assert.deepEqual(await worker.acl('USERS').finally(() => worker.disconnect()), ['default'])
   }
 })
 
-test('a leaked password that a start brings back is named until it is replaced, whatever else changes', async (t) => {
-  const { serve, run, write } = place(t, { ORBIT_REDIS_ACL_FILE: 'users.acl' })
-  const users = (shop: string): string => `user default on nopass ~* +@all\nuser shop on ${shop} +get\n`
-  write('users.acl', users('>leaked ~a*'))
-  const first = await serve()
-  await first.redis.acl('SETUSER', 'shop', 'resetpass', '>fresh')
-  await first.stop()
-  write('users.acl', users('>leaked ~b*'))
-  const second = await serve()
-  await second.warnsOf('user-returned')
-  await second.redis.acl('SETUSER', 'shop', '+set')
-  await second.redis.acl('SAVE')
-  await second.stop()
-  assert.match((await run('config check')).stdout, /^note .*brings back.*: shop$/m)
-  write('users.acl', users('>fresh ~b*'))
-  assert.equal((await run('config check --strict')).code, 0)
+test('a grant is refused while the audit log cannot be written, and a revocation is not', async (t) => {
+  const { serve, folder, read } = place(t, { ORBIT_ACCESS_AUDIT_FILE: 'logs/audit.log' })
+  fs.mkdirSync(join(folder, 'logs'))
+  const { redis } = await serve()
+  await redis.acl('SETUSER', 'ada', 'on', '>secret', '~*', '+@all')
+  fs.renameSync(join(folder, 'logs'), join(folder, 'away'))
+  await assert.rejects(redis.acl('SETUSER', 'eve', 'on', '>secret'), /audit log cannot be written/)
+  await redis.acl('SETUSER', 'ada', '-flushall')
+  await assert.rejects(redis.acl('SETUSER', 'ada', '+flushall'), /audit log cannot be written/)
+  assert.equal(await redis.acl('DELUSER', 'ada'), 1)
+  fs.renameSync(join(folder, 'away'), join(folder, 'logs'))
+  await redis.acl('SETUSER', 'eve', 'on', '>secret')
+  assert.match(read('logs/audit.log'), /"target":"eve"/)
 })
 
-test('a password that only a command has set is missed before and after the restart', async (t) => {
-  const { serve, write, folder } = place(t)
-  const first = await serve()
-  await first.redis.config('SET', 'requirepass', 'secret')
-  await first.warnsOf('users')
-  await first.stop()
-  const second = await serve()
-  await second.warnsOf('user-returned')
-  await second.stop()
-  write('orbit.toml', 'redis.requirepass = "secret"')
-  await (await serve({ password: 'secret' })).stop()
-  assert.equal(fs.existsSync(join(folder, 'data/in-force')), false)
+test('a user with key patterns lists only its keys and cannot flush, on several shards', async (t) => {
+  const server = await place(t, { ORBIT_SERVER_WORKERS: '2' }).serve()
+  const own = ['app:1', 'app:2', 'app:3', 'app:4']
+  for (const key of [...own, 'a', 'b', 'c', 'd']) await server.redis.set(key, 'value')
+  await server.redis.acl('SETUSER', 'app', 'on', '>secret', '~app:*', '+@all')
+  await server.redis.auth('app', 'secret')
+  assert.deepEqual((await server.redis.keys('*')).sort(), own)
+  assert.deepEqual((await server.redis.scanStream().toArray()).flat().sort(), own)
+  for (const line of ['FLUSHALL', 'FLUSHDB', 'SWAPDB 0 1', 'RANDOMKEY'])
+    await assert.rejects(server.redis.call(...(line.split(' ') as [string])), /NOPERM/)
+})
+
+test('a start from another folder uses the paths of its file, and refuses what only the folder has', async (t) => {
+  const { run, write, folder } = place(t)
+  const dataOf = async (): Promise<string> =>
+    JSON.parse((await run('config check --json --config etc/orbit.toml')).stdout).values.find(
+      ({ key }: { key: string }) => key === 'persistence.mmap.data_dir',
+    ).value
+  fs.mkdirSync(join(folder, 'etc'))
+  write('etc/orbit.toml', 'persistence.mmap.data_dir = "store"')
+  assert.equal(await dataOf(), join(fs.realpathSync(folder), 'etc/store'))
+  await run('put key value --data store')
+  assert.match((await run('serve --config etc/orbit.toml')).stderr, /relative to the file.*store, which exists/)
+  write('etc/orbit.toml', 'persistence.mmap.data_dir = "~/orbit-absent"')
+  assert.equal(await dataOf(), join(homedir(), 'orbit-absent'))
+  write('etc/orbit.toml', '')
+  await run('put key value --data etc/data')
+  assert.match((await run('serve --config etc/orbit.toml')).stderr, /beside the configuration file.*store_elsewhere/)
+})
+
+test('a duration needs an unambiguous unit, unless its name has one', async (t) => {
+  const { run, write } = place(t)
+  for (const [line, code] of [
+    ['server.drain_timeout = 30', 3],
+    ['server.drain_timeout = "30"', 3],
+    ['server.drain_timeout = "6M"', 3],
+    ['server.drain_timeout = "6m"', 0],
+    ['server.drain_timeout = 0', 0],
+    ['store.history_ms = 5000', 0],
+  ] as const) {
+    write('orbit.toml', line)
+    assert.equal((await run('config check')).code, code, line)
+  }
+  assert.match((await run('put key value --ttl 30')).stderr, /must be a duration/)
 })
 
 test('an edited setting is named by the status, by a reload and by the check, without its value', async (t) => {
-  const { serve, run, write } = place(t, { ORBIT_SERVER_RELOAD_ON_SIGHUP: 'true' })
+  const { serve, run, write } = place(t)
   write('orbit.toml', 'redis.requirepass = "hunter2"')
   const server = await serve({ password: 'hunter2' })
   write('orbit.toml', 'redis.requirepass = "hunter3"')
@@ -139,7 +187,7 @@ test('an edited setting is named by the status, by a reload and by the check, wi
   await server.run.says(/warn .*restart the server.*redis\.requirepass/, 'stderr')
   const { code, stdout } = await run('config check --strict')
   assert.equal(code, 0)
-  assert.match(stdout, /these settings: redis\.requirepass\n.*these users: default\n/)
+  assert.match(stdout, /these settings: redis\.requirepass\n/)
   assert.doesNotMatch(stdout + server.run.output, /hunter/)
   write('orbit.toml', 'redis.requirepass = "hunter2"')
   await server.warnsOf()
@@ -151,7 +199,7 @@ test('neither an unusable record nor a senseless edit stops a server', async (t)
   fs.mkdirSync(join(folder, 'data/in-force/other'), { recursive: true })
   write('orbit.toml', '')
   const server = await serve()
-  await server.run.says(/cannot record the users in force/, 'stderr')
+  await server.run.says(/cannot record the settings in force/, 'stderr')
   write('orbit.toml', 'persistence.mmap.data_dir = "a\\u0000b"')
   await server.warnsOf('next-start')
   write('orbit.toml', '')
@@ -159,31 +207,32 @@ test('neither an unusable record nor a senseless edit stops a server', async (t)
   assert.equal(await server.redis.get('key'), 'value')
 })
 
-test('the golden record, and the deleted users that release 0.9.0 recorded, name a user who returns', async (t) => {
+test('the golden record, and the deleted users that release 0.9.0 recorded, refuse a user who would return', async (t) => {
   const { serve, run, write, read, folder } = place(t, { ORBIT_REDIS_ACL_FILE: 'users.acl' })
   await run('put key value')
   write('users.acl', 'user default on nopass ~* +@all\nuser ada on >hers\nuser shop on >leaked ~* +@all\n')
   fs.copyFileSync(join(root, 'fixtures/in-force-v1/in-force'), join(folder, 'data/in-force'))
   write('data/orbit-settings.json', '{"format":1,"options":{},"deletedUsers":["ada"]}')
-  assert.match((await run('config check')).stdout, /these settings: redis\.clients_max.*brings back[^\n]*: ada shop\n/s)
+  assert.match((await run('config check')).stdout, /^error .*would give back.*: ada shop;/m)
+  assert.match((await run('serve')).stderr, /cli\.users_revoked/)
+  write('users.acl', 'user default on nopass ~* +@all\nuser shop on >fresh ~* +@all\n')
+  assert.match((await run('config check')).stdout, /these settings: redis\.clients_max/)
   await (await serve()).stop()
   assert.doesNotMatch(read('data/orbit-settings.json'), /ada/)
-  assert.match((await run('config check')).stdout, /brings back.*: ada shop$/m)
+  assert.equal(fs.existsSync(join(folder, 'data/in-force')), false)
 })
 
-test('clear text on the etcd API beside tls_only is a finding', { skip: missingOpenssl() }, async (t) => {
+test('tls_only covers the etcd API, and refuses a remote peer port without TLS', {
+  skip: missingOpenssl(),
+}, async (t) => {
   const { run, write, folder } = place(t)
   const { certificateFile, keyFile } = makeCertificates(folder).server
   const files = `tls_cert_file = "${certificateFile}"\ntls_key_file = "${keyFile}"\n`
   const redis = `[redis]\nrequirepass = "secret"\ntls_port = 7380\ntls_only = true\ntls_auth_clients = "no"\n${files}`
-  for (const [etcd, isFound] of [
-    ['host = "0.0.0.0"', true],
-    ['host = "127.0.0.1"', false],
-    [`host = "0.0.0.0"\n${files}`, false],
-  ] as const) {
-    write('orbit.toml', `${redis}[etcd]\nport = 2379\n${etcd}`)
-    assert.equal(/^note .*etcd API takes passwords/m.test((await run('config check')).stdout), isFound, etcd)
-  }
+  write('orbit.toml', `${redis}[etcd]\nport = 2379`)
+  assert.match((await run('config check')).stdout, /^etcd API .* TLS /m)
+  write('orbit.toml', `${redis}[cluster]\ncoordinator = "http://127.0.0.1:1"\nhost = "0.0.0.0"`)
+  assert.match((await run('config check')).stdout, /^error .*cluster\.tls_cert_file.*clear text/m)
 })
 
 test('a key with a passphrase gets an error whose remedy works', { skip: missingOpenssl() }, async (t) => {
@@ -221,9 +270,8 @@ user shop on sanitize-payload ${hash} ~shop:* resetchannels alldbs +@all -@dange
   }
 })
 
-test('commands_may_create = false binds every command that would create the store', async (t) => {
+test('create_if_missing = false binds every command that would create the store', async (t) => {
   const { run, write, folder } = place(t)
-  const binding = 'commands_may_create = false'
   write('prices.csv', 'id,price\ntea,3\n')
   write('feed.csv', '')
   write('snapshot.db', '')
@@ -241,17 +289,17 @@ test('commands_may_create = false binds every command that would create the stor
     'bench --data volume',
   ]
   for (const setting of ['mmap.create_if_missing = false', 'rocksdb.create_if_missing = false\nbackend = "rocksdb"']) {
-    write('orbit.toml', `[persistence]\nmmap.data_dir = "volume"\nmmap.${binding}\n${setting}`)
+    write('orbit.toml', `[persistence]\nmmap.data_dir = "volume"\n${setting}`)
     for (const line of setting.startsWith('mmap') ? commands : commands.slice(0, 1)) {
       assert.match((await run(line)).stderr, /cli\.store_required/, line)
       assert.equal(fs.existsSync(join(folder, 'volume')), false, line)
     }
   }
-  write('orbit.toml', `[persistence.mmap]\ndata_dir = "volume"\ncreate_if_missing = false\n${binding}`)
+  write('orbit.toml', `[persistence.mmap]\ndata_dir = "volume"\ncreate_if_missing = false`)
   for (const line of ['put key value --data scratch', 'restore --from backups', 'import prices.csv --key id'])
     await orbitOk(line.split(' '), { folder })
   await orbitOk(['put', 'key', 'value'], { folder, env: { ORBIT_DATA_DIR: 'by-variable' } })
-  write('orbit.toml', `[persistence.mmap]\ncreate_if_missing = false\n${binding}`)
+  write('orbit.toml', `[persistence.mmap]\ncreate_if_missing = false`)
   assert.match((await run('put key value --data by-flag')).stderr, /cli\.store_required/)
   fs.renameSync(join(folder, 'volume'), join(folder, 'data'))
   await orbitOk(['put', 'key', 'value', '--data', 'by-flag'], { folder })

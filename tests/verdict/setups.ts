@@ -31,9 +31,11 @@ export function makeCertificates(folder: string) {
 
 export class Setup {
   readonly folder: string
-  readonly settings: Settings = { 'server.reload_on_sighup': true }
+  readonly settings: Settings = {}
   /** What was done besides the settings, for the message of a failure. */
   readonly story: string[] = []
+  /** The password of the stored default user, or `off`. The check does not read the store, and so takes that user for open. */
+  storedDefault: string | undefined
   readonly #random: Random
   readonly #certificates: Certificates
 
@@ -50,7 +52,8 @@ export class Setup {
   /** The login of a user who may do everything after a start. */
   get login(): { username?: string; password?: string } {
     if ('redis.acl_file' in this.settings) return { username: 'admin', password: 'secret' }
-    return 'redis.requirepass' in this.settings ? { password: String(this.settings['redis.requirepass']) } : {}
+    const password = this.settings['redis.requirepass'] ?? this.storedDefault
+    return password === undefined ? {} : { password: String(password) }
   }
 
   async generate(clusterName: string | undefined): Promise<void> {
@@ -68,7 +71,9 @@ export class Setup {
     maybe(2, { 'redis.requirepass': 'first' })
     maybe(5, { 'redis.protected_mode': false })
     if (maybe(2, { 'redis.acl_file': 'users.acl' }))
-      this.writeUsers(`${random.pick(defaultLines)}user shop on >old ~shop:* +get\n`)
+      this.writeUsers(
+        `${'redis.requirepass' in settings && !random.chance(4) ? '' : random.pick(defaultLines)}user shop on >old ~shop:* +get\n`,
+      )
     if (maybe(2, { 'redis.tls_port': random.pick([7380, 7480, 7480]), ...tls('redis.tls') })) {
       settings['redis.tls_auth_clients'] = random.pick(['no', 'optional', 'yes'])
       settings['redis.tls_ca_cert_file'] = authority.certificateFile

@@ -39,9 +39,33 @@ export const cliErrors = defineErrors('cli', {
     retry: 'no',
     text: '{setting} names {path}, which cannot be written ({reason}); correct the setting, or give this user write permission (under systemd, also ReadWritePaths=)',
   },
-  users_file_lost: {
+  users_differ: {
     retry: 'no',
-    text: 'the ACL file {path} {problem}, but this server has had users; restore the file, or delete {marker} to start without them',
+    text: 'the configuration declares these users otherwise than the cluster has them: {users}; remove them from the ACL file or redis.requirepass, and the cluster keeps them as they are, or run ACL SAVE on release 0.10.0',
+  },
+  users_revoked: {
+    retry: 'no',
+    text: 'the configuration would give back what a command took from these users: {users}; make that change in the ACL file or redis.requirepass too, or delete {record} to accept the configuration',
+  },
+  users_not_upgraded: {
+    retry: 'later',
+    text: 'users cannot be changed until every node of the cluster has joined and runs this release; finish the upgrade, or edit the ACL file',
+  },
+  undeclared_login: {
+    retry: 'no',
+    text: '{setting} is not a loopback address, but the configuration requires no login; set redis.requirepass or redis.acl_file',
+  },
+  backups_off: {
+    retry: 'no',
+    text: 'this store was backed up to {target}, but backup.target is no longer set; set it, or, to do without backups, set it to "" in the configuration file',
+  },
+  private_tmp: {
+    retry: 'no',
+    text: '{setting} names {path}, which systemd deletes at each stop (PrivateTmp=); move it',
+  },
+  store_elsewhere: {
+    retry: 'no',
+    text: 'there is no store in {path}, but {evidence}; {remedy}, or pass --new once to start empty',
   },
   tls_clients: { retry: 'no', text: 'tls-auth-clients is {word}; it must be yes, optional or no' },
   tls_authorities: {
@@ -56,7 +80,7 @@ export const cliErrors = defineErrors('cli', {
   },
   store_required: {
     retry: 'no',
-    text: 'there is no store in {path}, and {setting} is false; mount its volume, restore a backup, or set it to true to start empty',
+    text: 'there is no store in {path}, and {setting} is false; mount its volume, restore a backup, or run `orbit serve --new` once to start empty',
   },
   no_backup_target: {
     retry: 'no',

@@ -35,7 +35,7 @@ import { resolveTiers, withTiering } from './tiering.ts'
 
 const { store, kv, actors, redis } = keyspaceTable
 const onEveryShard: readonly Keyspace[] = [store.leases, store.history, store.directory, kv.lanes, redis.generation]
-const slotFirst: readonly Keyspace[] = [kv.receipts, kv.tokens]
+const slotFirst: readonly Keyspace[] = [kv.receipts, kv.tokens, kv.users]
 const ofActors: readonly Keyspace[] = Object.values(actors)
 /** The keys of these are a u64, a u32 keyspace, and a key of that keyspace. */
 const ofOtherKeys: readonly Keyspace[] = [store.expiry, store.leased]

@@ -47,8 +47,6 @@ export interface PrimaryDescription extends RegionRecord {
   readonly slots: SlotMapData
   readonly serviceShards: readonly number[]
   readonly shared: readonly (readonly [name: string, record: SharedRecord])[]
-  /** A digest of the users in the node's configuration. Releases before 0.7.0 do not send it. */
-  readonly configuredUsers?: string | undefined
   /** As in the cluster's record. A node of cluster version 1 does not send it. */
   readonly readLeases?: boolean | undefined
 }

@@ -27,7 +27,7 @@ const { retiredIndex, ...ordersBySlot } = orders
 
 /** The keyspaces that a split divides. They are listed here because a restore completes a split without any service. */
 export const slotKeyspacesOf: Readonly<Record<'kv' | 'actors' | 'orders', readonly Keyspace[]>> = {
-  kv: [kv.receipts, kv.tokens],
+  kv: [kv.receipts, kv.tokens, kv.users],
   actors: Object.values(actorsBySlot),
   orders: Object.values(ordersBySlot),
 }

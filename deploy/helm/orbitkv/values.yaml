@@ -31,7 +31,7 @@ persistence:
 config: {}
 
 auth:
-  # A Secret with the keys `password` and `cluster-secret`. Empty: the chart creates one with random values.
+  # A Secret with the keys `password`, `cluster-secret` and, for the chart's own etcd, `etcd-password`. Empty: the chart creates one with random values.
   existingSecret: ""
 # A Secret whose keys become variables (S3 credentials, ORBIT_BACKUP_KEY, ORBIT_CLUSTER_COORDINATOR_PASSWORD).
 envSecret: ""
@@ -55,7 +55,7 @@ serviceAccount:
   annotations: {}
 
 etcd:
-  # Client URLs of an existing etcd. Empty: the chart runs its own, without authentication.
+  # Client URLs of an existing etcd. Empty: the chart runs its own, which requires a password.
   endpoints: []
   image: quay.io/coreos/etcd:v3.5.21
   # Fixed at installation.

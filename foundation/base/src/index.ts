@@ -45,10 +45,12 @@ export { TokenBucket } from './token-bucket.ts'
 export { total } from './total.ts'
 export {
   day,
+  durationUnits,
   formatBytes,
   formatDuration,
   GiB,
   hour,
+  isBareNumber,
   KiB,
   MiB,
   minute,

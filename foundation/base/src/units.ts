@@ -25,7 +25,15 @@ const byteUnits: Record<string, number> = {
   tib: 1024 * GiB,
 }
 
-const durationUnits: Record<string, number> = { '': 1, ms: 1, s: second, m: minute, min: minute, h: hour, d: day }
+/** Milliseconds, by the lower-case name of the unit. */
+export const durationUnits: Readonly<Record<string, number>> = {
+  ms: 1,
+  s: second,
+  m: minute,
+  min: minute,
+  h: hour,
+  d: day,
+}
 
 /** Parses a size such as `64MiB`, `1 GB` or `4096` into bytes. Returns undefined if the text is invalid. */
 export function parseBytes(text: string): number | undefined {
@@ -33,10 +41,16 @@ export function parseBytes(text: string): number | undefined {
 }
 
 /**
- * Parses a duration such as `100ms`, `5 s`, `1h` or `250` (ms) into milliseconds. Returns undefined if it is invalid.
+ * Parses a duration such as `100ms`, `5 s`, `1h` or `250` (ms) into milliseconds. Returns undefined if it is invalid,
+ * as `6M` is, which could mean months.
  */
 export function parseDuration(text: string): number | undefined {
-  return parseAmount(text, durationUnits)
+  return /M\s*$/.test(text) ? undefined : parseAmount(text, { '': 1, ...durationUnits })
+}
+
+/** Whether the text is a number that would need a unit. Zero needs none. */
+export function isBareNumber(text: string): boolean {
+  return /^\s*\d+(\.\d+)?\s*$/.test(text) && Number(text) !== 0
 }
 
 function parseAmount(text: string, units: Record<string, number>): number | undefined {

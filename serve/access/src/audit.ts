@@ -43,6 +43,8 @@ const textCharsMax = 1024
 export class AuditLog {
   /** Writes an entry to the log, and must not throw. While it is undefined, nothing is recorded. */
   write: ((entry: AuditEntry, nowMs: number) => void) | undefined
+  /** Syncs the log, and resolves to whether the last entry is on disk. It must not reject. */
+  sync: () => Promise<boolean> = async () => true
   readonly #written = new LruMap<{ readonly atMs: number; repeats: number }>(rememberedMax)
 
   record(event: AuditEvent, nowMs: number): void {

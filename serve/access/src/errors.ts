@@ -27,6 +27,26 @@ export const accessErrors = defineErrors('access', {
   open_parenthesis: { retry: 'no', text: "Unmatched parenthesis in acl selector starting at '{rule}'." },
   bad_rule: { retry: 'no', text: "Error in ACL SETUSER modifier '{rule}': {reason}" },
   contended: { retry: 'later', text: 'users were changed concurrently {attempts} times; this change was not applied' },
+  declared: {
+    retry: 'no',
+    text: "the user '{user}' is declared by {owner}, so no command can change it; edit it there",
+  },
+  open_default: {
+    retry: 'no',
+    text: "beside an ACL file, the default user needs a password; to admit clients without one, list 'default' with nopass in {path}",
+  },
+  two_defaults: {
+    retry: 'no',
+    text: 'both redis.requirepass and the ACL file {path} declare the default user; remove the setting or the line',
+  },
+  not_audited: {
+    retry: 'later',
+    text: 'the audit log cannot be written, so no access is granted; make access.audit_file writable, and try again',
+  },
+  users_unknown: {
+    retry: 'later',
+    text: 'this node has not read the stored users yet, because their shard does not answer; until then it admits only the users of its configuration',
+  },
   too_many_connections: {
     retry: 'later',
     text: 'user {user} already has {max} connections; close some, or raise access.user_connections_max',

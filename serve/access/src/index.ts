@@ -20,7 +20,7 @@ export {
   AccessRegistry,
   type AccessSettings,
   type SharedUsers,
-  type UserSaves,
+  type Update,
   type UsersFile,
   type UsersVersion,
 } from './registry.ts'
@@ -37,5 +37,5 @@ export { type SlowLog, type SlowRequest, slowHttpWords } from './slow-log.ts'
 export { bytesOf, textOf } from './text.ts'
 export type { TlsListener } from './tls-listener.ts'
 export { type Denial, type Use, User } from './user.ts'
-export { rulesByUser, type UserChange, userChanges } from './user-changes.ts'
+export type { UserChange } from './user-changes.ts'
 export { defaultUserName, Users } from './users.ts'

@@ -30,9 +30,16 @@ test('an update is atomic and reports only the users that changed', async () => 
 
 test('an older version is ignored, and endless conflicts end with an error', async () => {
   const registry = new AccessRegistry(catalogue)
-  registry.receive({ text: 'user new on', version: 2 })
-  registry.receive({ text: 'user old on', version: 1 })
-  registry.shared = { read: async () => registry.current, swap: async () => false }
+  const recordOf = (line: string): string => JSON.stringify({ users: [line], since: [], declared: [] })
+  registry.receive({ text: recordOf('user new on'), version: 2 })
+  registry.receive({ text: recordOf('user old on'), version: 1 })
+  registry.shared = {
+    node: '',
+    isMember: () => false,
+    read: async () => undefined,
+    swap: async () => false,
+    reload: async () => [],
+  }
   await assert.rejects(
     registry.update((users) => users.remove('new')),
     { code: 'access.contended' },

@@ -2,9 +2,9 @@
  * A worker's access control state, shared by all its protocol servers: users, connections, login throttling, rate limits,
  * the denial log, the audit log and the records of requests.
  *
- * With several workers or nodes, the users are stored as one versioned text in ACL file format, and each registry holds
- * a copy. `update` changes that text by compare-and-swap, so all registries see changes in the same order. Login
- * throttling, rate limits and the denial log are local to each worker.
+ * The users in force are those that the configuration declares, and those in the store's record (ownership.ts). Each registry
+ * holds a copy of that record, so checking a login asks nobody. `update` changes the record by compare-and-swap, so all
+ * registries see changes in the same order. Login throttling, rate limits and the denial log are local to each worker.
  */
 
 import { Mutex } from '@orbitkv/base'
@@ -15,55 +15,66 @@ import { type AccessLimits, accessConfig } from './config.ts'
 import { DenialLog } from './denials.ts'
 import { accessErrors } from './errors.ts'
 import { LoginGuard } from './login-guard.ts'
+import {
+  type Author,
+  closedDefault,
+  type Declaration,
+  decodeRecord,
+  encodeRecord,
+  firstRecord,
+  isOpenLine,
+  linesByName,
+  nextRecord,
+  type UserLines,
+  type UsersRecord,
+  usersInForce,
+} from './ownership.ts'
 import { Rates } from './rates.ts'
 import { RequestLog } from './requests.ts'
 import { textOf } from './text.ts'
-import { Users } from './users.ts'
+import { grantsAny, rulesByUser, type UserChange, userChanges } from './user-changes.ts'
+import { defaultUserName, Users } from './users.ts'
 
 /** An ACL file, as latin1 text. */
 export interface UsersFile {
   readonly path: string
-  /** Returns the file's contents. It throws if the file is unusable, but may return '' at a server's first start. */
-  read(options?: { readonly isStart?: boolean }): string
-  /** Replaces the file atomically. */
-  write(text: string): void
-  /** Like `write`, but off the event loop. */
-  writeAsync?(text: string): Promise<void>
+  /** Returns the file's contents. It throws if the file is unusable. */
+  read(): string
 }
 
 export interface AccessSettings {
   /** Overrides of the defaults in config.ts. */
   readonly limits?: Partial<AccessLimits>
   readonly file?: UsersFile
-  /** The default user's password; empty or absent for none. A default user in the ACL file takes precedence. */
+  /** Declares the default user, with this password and all rights. Empty or absent for none. */
   readonly password?: string
   /** Whether new users start with access to all channels. */
   readonly hasChannelsAtFirst?: boolean
   readonly clients?: ClientTableOptions
 }
 
+/** The record of the stored users, in the form of `encodeRecord`. */
 export interface UsersVersion {
   readonly text: string
   readonly version: number
 }
 
-/** The authoritative copy of the users. Its owner passes each new version to every registry's `receive`. */
-export interface SharedUsers {
-  /** Resolves to the current version, or to undefined if the users have never been changed. */
+/** The store that holds the record. Its owner passes each new version to every registry's `receive`. */
+export interface SharedUsers extends Author {
+  /** Resolves to undefined if the store has no record. */
   read(): Promise<UsersVersion | undefined>
-  /** Stores the text if the current version is `expectedVersion` (0 if there is none). Resolves to whether it did. */
-  swap(text: string, expectedVersion: number): Promise<boolean>
-  /** Set in a cluster, where each node has a file of its own. */
-  readonly saves?: UserSaves
+  /** Stores `next` durably if the current version is `expectedVersion` (0 if there is none). Resolves to whether it did. */
+  swap(next: UsersVersion, expectedVersion: number): Promise<boolean>
+  /** Makes every worker of this node read the ACL file again, and resolves to what has changed. */
+  reload(): Promise<UserChange[]>
 }
 
-export interface UserSaves {
-  /** Tells the other nodes that this text was saved. It never rejects. */
-  record(path: string, text: string): Promise<void>
-  /** Whether another text was saved after this file last changed. */
-  isOutdated(path: string, text: string): boolean
+export interface Update<Result> {
+  readonly result: Result
+  readonly changes: readonly UserChange[]
 }
 
+const alone: Author = { node: '', isMember: () => false }
 const attemptsMax = 64
 
 export class AccessRegistry {
@@ -76,12 +87,17 @@ export class AccessRegistry {
   readonly requests: RequestLog
   readonly limits: AccessLimits
   readonly file: UsersFile | undefined
-  /** The users shared with other workers and nodes. It is undefined while this is the only registry. */
+  /** Without a store, changes last only as long as this object. */
   shared: SharedUsers | undefined
+  readonly #password: string
+  #declaration: Declaration
+  #record: UsersRecord | undefined
+  /** The stored users while there is no record. */
+  #inherited: UserLines = new Map()
   #version = 0
   readonly #updates = new Mutex()
 
-  /** Throws `config.invalid`, `access.bad_file`, or the error of reading the file. */
+  /** Throws `config.invalid`, `access.bad_file`, `access.two_defaults`, or the error of reading the file. */
   constructor(catalogue: Catalogue, settings: AccessSettings = {}) {
     const { limits, file, password = '', hasChannelsAtFirst = false } = settings
     this.limits = accessConfig.parse({ ...limits })
@@ -92,9 +108,9 @@ export class AccessRegistry {
     this.rates = new Rates(this.limits)
     this.denials = new DenialLog(this.limits.deniedEntriesMax)
     this.file = file
-    if (password !== '') this.users.setDefaultPassword(textOf(Buffer.from(password)))
-    const text = file?.read({ isStart: true }) ?? ''
-    if (text !== '') this.users.load(text, file?.path)
+    this.#password = password
+    this.#declaration = this.#declarationOf(file?.read())
+    this.#apply()
     this.limitsChanged()
   }
 
@@ -103,8 +119,20 @@ export class AccessRegistry {
     return this.users.default.isEnabled && this.users.default.isOpen
   }
 
-  get current(): UsersVersion {
-    return { text: this.users.lines.join('\n'), version: this.#version }
+  /** The users that the configuration owns. */
+  get declared(): UserLines {
+    return this.#declaration.users
+  }
+
+  /** The version of the record that is in force, or 0. */
+  get version(): number {
+    return this.#version
+  }
+
+  /** Whether the record agrees with the declaration. If not, `update` brings it into line. */
+  get isSettled(): boolean {
+    const isRecorded = this.#record !== undefined || this.#base.users.size === 0
+    return isRecorded && encodeRecord(this.#next(this.#base.users)) === encodeRecord(this.#base)
   }
 
   /** Updates the users and the denial log to match `limits`. It must be called after `limits` is modified. */
@@ -113,16 +141,58 @@ export class AccessRegistry {
     this.denials.entriesMax = this.limits.deniedEntriesMax
   }
 
-  /** Changes the users atomically on every worker and node. `change` edits a copy, and runs again after a conflict. */
-  update<Result>(change: (users: Users) => Result): Promise<Result> {
-    return this.#updates.run(() => this.#update(change))
+  /** The error for a command that would change this declared user. */
+  refusalFor(user: string): Error {
+    const isOfSetting = user === defaultUserName && this.#password !== ''
+    return accessErrors.declared({ user, owner: isOfSetting ? 'redis.requirepass' : `the ACL file ${this.file?.path}` })
   }
 
-  /** Applies a version of the shared users, unless a later one has arrived. */
+  /** Replaces the declared users with those of this ACL file. If it throws, nothing has changed. */
+  declare(text: string): UserChange[] {
+    const before = rulesByUser(this.users)
+    this.#declaration = this.#declarationOf(text)
+    this.#apply()
+    if (this.shared === undefined) this.#commitHere(this.#base.users)
+    return userChanges(before, rulesByUser(this.users))
+  }
+
+  /** Admits only the declared users until `receive` or `inherit` says what the store holds. */
+  awaitStored(): void {
+    this.users.isIncomplete = true
+    this.#apply()
+  }
+
+  /** Says that the store has no record, and gives the ACL text of the users that its first record will take over. */
+  inherit(text: string): void {
+    if (this.#record !== undefined) return
+    this.#inherited = this.users.parse(text)
+    this.users.isIncomplete = false
+    this.#apply()
+  }
+
+  /** Applies a version of the record, unless a later one has arrived. */
   receive({ text, version }: UsersVersion): void {
     if (version <= this.#version) return
-    this.users.load(text)
+    this.#record = decodeRecord(text)
     this.#version = version
+    this.users.isIncomplete = false
+    this.#apply()
+  }
+
+  /**
+   * Changes the stored users atomically, and resolves once the change is durable. `change` edits a copy of the users in force,
+   * and runs again after a conflict. Fails with `access.declared`, `access.open_default` or `access.not_audited`.
+   */
+  update<Result>(change: (users: Users) => Result): Promise<Update<Result>> {
+    const { shared } = this
+    return this.#updates.run(async () => (shared === undefined ? this.updateHere(change) : this.#swap(shared, change)))
+  }
+
+  /** As `update`, for a registry without a store. */
+  updateHere<Result>(change: (users: Users) => Result): Update<Result> {
+    const { stored, update } = this.#draft(change)
+    this.#commitHere(stored)
+    return update
   }
 
   /** A user who may close connections has no limit, so that an administrator can always connect to do so. */
@@ -131,28 +201,78 @@ export class AccessRegistry {
     return (!isAdministrator && this.limits.userConnectionsMax) || Number.POSITIVE_INFINITY
   }
 
-  async #update<Result>(change: (users: Users) => Result): Promise<Result> {
-    const { shared } = this
+  async #swap<Result>(shared: SharedUsers, change: (users: Users) => Result): Promise<Update<Result>> {
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
-      const base = shared === undefined ? undefined : await shared.read()
-      const draft = this.#parse((base ?? this.current).text)
-      const result = change(draft)
-      if (draft.get('') !== undefined) throw accessErrors.bad_name()
-      const text = draft.lines.join('\n')
-      // Check that the new text parses, because invalid text must never reach the other registries.
-      this.#parse(text)
-      if (shared === undefined) this.users.load(text)
-      else if (await shared.swap(text, base?.version ?? 0)) this.receive((await shared.read()) ?? this.current)
-      else continue
-      return result
+      const found = await shared.read()
+      if (found !== undefined) this.receive(found)
+      const { stored, update, isGrant } = this.#draft(change)
+      // This registry is ahead of a store that a forced recovery has set back. Its record is then written again.
+      const next = { text: encodeRecord(this.#next(stored)), version: this.#version + 1 }
+      if (next.text === found?.text) return update
+      if (isGrant && !(await this.audit.sync())) throw accessErrors.not_audited()
+      if (!(await shared.swap(next, found?.version ?? 0))) continue
+      this.receive(next)
+      return update
     }
     throw accessErrors.contended({ attempts: attemptsMax })
   }
 
-  #parse(text: string): Users {
-    const { catalogue, hasChannelsAtFirst } = this.users
-    const users = new Users({ catalogue, hasChannelsAtFirst })
-    users.load(text)
-    return users
+  #draft<Result>(change: (users: Users) => Result): { update: Update<Result>; stored: UserLines; isGrant: boolean } {
+    const draft = new Users(this.users)
+    draft.load(textOfLines(usersInForce(this.#declaration, this.#base.users)))
+    const before = rulesByUser(draft)
+    const result = change(draft)
+    if (draft.get('') !== undefined) throw accessErrors.bad_name()
+    const after = rulesByUser(draft)
+    const changes = userChanges(before, after)
+    // Parsing proves that the text is valid, because invalid text must never reach the other registries.
+    const lines = draft.parse(draft.lines.join('\n'))
+    const stored = new Map(this.#base.users)
+    for (const { target: name } of changes) {
+      const line = lines.get(name)
+      const isDefault = name === defaultUserName
+      if (this.declared.has(name)) throw this.refusalFor(name)
+      if (line === undefined) stored.delete(name)
+      else if (isDefault && this.file !== undefined && isOpenLine(line))
+        throw accessErrors.open_default({ path: this.file.path })
+      else stored.set(name, line)
+    }
+    return { update: { result, changes }, stored, isGrant: grantsAny(before, after) }
   }
+
+  get #base(): UsersRecord {
+    return this.#record ?? firstRecord(this.#declaration, this.#inherited)
+  }
+
+  #next(stored: UserLines): UsersRecord {
+    const author = this.shared ?? alone
+    return nextRecord(this.#base, this.#version + 1, { declaration: this.#declaration, author, stored })
+  }
+
+  #commitHere(stored: UserLines): void {
+    this.receive({ text: encodeRecord(this.#next(stored)), version: this.#version + 1 })
+  }
+
+  #declarationOf(text: string | undefined): Declaration {
+    const path = this.file?.path
+    const users = new Map(this.users.parse(text ?? '', path))
+    if (this.#password !== '') {
+      if (users.has(defaultUserName)) throw accessErrors.two_defaults({ path })
+      const guarded = new Users(this.users)
+      guarded.setDefaultPassword(textOf(Buffer.from(this.#password)))
+      users.set(defaultUserName, guarded.lines[0]!)
+    }
+    return { users, hasFile: text !== undefined }
+  }
+
+  #apply(): void {
+    const { isIncomplete } = this.users
+    const { users, since } = this.#base
+    const stored = isIncomplete ? linesByName([closedDefault]) : users
+    this.users.load(textOfLines(usersInForce(this.#declaration, stored)), isIncomplete ? new Map() : since)
+  }
+}
+
+function textOfLines(users: UserLines): string {
+  return [...users.values()].join('\n')
 }

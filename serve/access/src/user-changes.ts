@@ -3,7 +3,9 @@
 import type { AuditEvent } from './audit.ts'
 import type { Users } from './users.ts'
 
-export type UserChange = Pick<AuditEvent, 'action' | 'target' | 'detail'>
+export interface UserChange extends Pick<AuditEvent, 'action' | 'detail'> {
+  readonly target: string
+}
 
 /** The rules of each user, by name. */
 export type UserRules = ReadonlyMap<string, readonly string[]>
@@ -23,6 +25,17 @@ export function userChanges(before: UserRules, after: UserRules): UserChange[] {
   }
   for (const target of before.keys()) if (!after.has(target)) changes.push({ action: 'deleted', target })
   return changes
+}
+
+/** Whether a user may do something that it could not do before. In doubt, a change counts as a grant. */
+export function grantsAny(before: UserRules, after: UserRules): boolean {
+  return [...after].some(([name, groups]) => {
+    const [old, rules] = [before.get(name) ?? [], groups].map((group) => group.join(' ').split(' '))
+    const isDenial = (rule: string): boolean => /^(-|resetchannels$)/.test(rule)
+    const adds = rules.some((rule) => !isDenial(rule) && !old.includes(rule))
+    const lifts = old.some((rule) => rule.startsWith('-') && !rules.includes(rule)) && !rules.includes('-@all')
+    return rules[0] === 'on' && (adds || lifts)
+  })
 }
 
 function isHash(rule: string): boolean {

@@ -41,8 +41,13 @@ export interface Denial {
 const noCommand: Denial = { reason: 'command', object: undefined }
 const hashForm = /^[0-9a-f]{64}$/
 
+/** The `since` of a user that the store's record does not list as enabled. */
+export const unrecorded = -1
+
 export class User {
   readonly name: string
+  /** Tells this user from earlier ones of its name, and from itself before it was last disabled. See ownership.ts. */
+  since = 0
   isEnabled = false
   /** Whether any password is accepted (`nopass`). */
   isOpen = false
@@ -79,6 +84,7 @@ export class User {
   }
 
   become(other: User): void {
+    this.since = other.since
     this.isEnabled = other.isEnabled
     this.isOpen = other.isOpen
     this.#hashes = [...other.#hashes]
@@ -110,6 +116,10 @@ export class User {
 
   get allowsAll(): boolean {
     return this.selectors.some((selector) => selector.allowsAll)
+  }
+
+  get hasKeyPatterns(): boolean {
+    return this.#selectors.some((selector) => selector.hasKeyPatterns)
   }
 
   get flags(): string[] {
@@ -242,15 +252,12 @@ export class User {
   }
 
   /**
-   * Whether a listing that has no key arguments may name this key. As in Redis, all names are open to a user who may run SCAN or
-   * KEYS. They are also open to a user without any key pattern, for whom a listing would otherwise always be empty.
+   * Whether a listing that has no key arguments may name this key. All names are open to a user without any key pattern, for
+   * whom a listing would otherwise always be empty.
    */
   mayKnowKey(bytes: Uint8Array, start: number, end: number): boolean {
     const use = { bytes, start, end, isRead: false, isWritten: false }
-    if (this.#selectors.some((one) => one.allowsKey(use))) return true
-    if (!this.#selectors.some((one) => one.hasKeyPatterns)) return true
-    const listings = ['scan', 'keys'].flatMap((name) => this.#catalogue.numberOf(name) ?? [])
-    return this.#selectors.some(({ commands }) => listings.some((one) => commands.allows(one, () => undefined)))
+    return this.#selectors.some((one) => one.allowsKey(use)) || !this.hasKeyPatterns
   }
 
   /** Whether any selector allows the channel or pattern, whatever the command. */

@@ -9,7 +9,7 @@ import { hasCode } from '@orbitkv/base'
 import type { Catalogue } from './catalogue.ts'
 import { accessErrors } from './errors.ts'
 import { blanks } from './text.ts'
-import { User } from './user.ts'
+import { User, unrecorded } from './user.ts'
 
 export const defaultUserName = 'default'
 
@@ -23,9 +23,11 @@ export class Users {
   readonly catalogue: Catalogue
   /** Called after a user has changed, which may have revoked permissions. */
   onChange: (user: User) => void = () => {}
-  /** Called after a user is removed. The `User` object has lost all its permissions by then. */
+  /** Called after a user is removed, and has lost all its permissions, or is found to have ended and begun again. */
   onRemove: (user: User) => void = () => {}
   hasChannelsAtFirst: boolean
+  /** Whether the stored users are still unknown. A login that fails for that reason should be tried again. */
+  isIncomplete = false
   readonly #byName = new Map<string, User>()
   /**
    * A dummy user that no password matches. Logins with an unknown name are checked against it, to take the same time.
@@ -114,19 +116,29 @@ export class Users {
     return user.hasPassword(password) && user.isEnabled ? user : undefined
   }
 
+  /** Whether a login under this name cannot be judged yet. */
+  isPending(name: string): boolean {
+    return this.isIncomplete && this.#byName.get(name)?.isEnabled !== true
+  }
+
   /** Sets the default user's only password, as `requirepass` does. An empty one disables authentication for that user. */
   setDefaultPassword(password: string): void {
     this.set(defaultUserName, ['resetpass', password === '' ? 'nopass' : `>${password}`])
   }
 
+  /** Returns the users of an ACL file in the form of `lines`, by name. Throws `access.bad_file`, listing every invalid line. */
+  parse(text: string, path?: string): Map<string, string> {
+    return new Map(Array.from(this.#read(text, path), ([name, user]) => [name, lineOf(user)]))
+  }
+
   /**
-   * Replaces the users with those in an ACL file. If the file omits the default user, that user stays unchanged and keeps
-   * its password. Throws `access.bad_file`, listing every invalid line and the `path`, with nothing changed.
+   * Replaces the users with those in an ACL text, and gives each its `since`. If the text omits the default user, that user
+   * stays unchanged. Throws `access.bad_file`, with nothing changed.
    */
-  load(text: string, path?: string): void {
-    const { users: loaded, faults } = this.#read(text)
-    const remedy = path === undefined ? '' : ` Correct the ACL file ${path}.`
-    if (faults.length > 0) throw accessErrors.bad_file({ faults: faults.join(' ') + remedy })
+  load(text: string, since?: ReadonlyMap<string, number>): void {
+    const loaded = this.#read(text)
+    if (since !== undefined) for (const [name, user] of loaded) user.since = since.get(name) ?? unrecorded
+    const renewed: User[] = []
     const before = [...this.#byName.values()]
     if (!loaded.has(defaultUserName)) loaded.set(defaultUserName, this.default)
     for (const user of before) {
@@ -134,9 +146,14 @@ export class Users {
       if (now === undefined) {
         this.#byName.delete(user.name)
         this.#retire(user)
-      } else if (lineOf(user) === lineOf(now)) loaded.delete(user.name)
-      else user.become(now)
+      } else if (lineOf(user) === lineOf(now) && user.since === now.since) loaded.delete(user.name)
+      else {
+        if (user.since !== unrecorded && user.since !== now.since) renewed.push(user)
+        user.become(now)
+      }
     }
+    // This copy may have missed the versions in which such a user was disabled or deleted.
+    for (const user of renewed) if (user.since !== unrecorded) this.onRemove(user)
     for (const [name, user] of loaded) {
       const kept = this.#byName.get(name) ?? user
       this.#byName.set(name, kept)
@@ -146,7 +163,7 @@ export class Users {
     }
   }
 
-  #read(text: string): { users: Map<string, User>; faults: string[] } {
+  #read(text: string, path?: string): Map<string, User> {
     const users = new Map<string, User>()
     const faults: string[] = []
     for (const [index, line] of text.split('\n').entries()) {
@@ -155,7 +172,9 @@ export class Users {
       const fault = this.#readLine(words, users)
       if (fault !== undefined) faults.push(`line ${index + 1}: ${fault}.`)
     }
-    return { users, faults }
+    const remedy = path === undefined ? '' : ` Correct the ACL file ${path}.`
+    if (faults.length > 0) throw accessErrors.bad_file({ faults: faults.join(' ') + remedy })
+    return users
   }
 
   #readLine([word, name, ...rules]: string[], users: Map<string, User>): string | undefined {

@@ -4,6 +4,7 @@ import type { IncomingMessage } from 'node:http'
 import {
   type AccessRegistry,
   type AuditEvent,
+  accessErrors,
   bytesOf,
   type ClientEntry,
   currentRequest,
@@ -82,7 +83,8 @@ export class Caller {
       const hashes = grant.user.hashes.join()
       this.user = grant.user
       this.#rights = [grant.user, grant.scope]
-      this.#hasValidPassword = () => grant.user.hashes.join() === hashes
+      const { since } = grant.user
+      this.#hasValidPassword = () => grant.user.hashes.join() === hashes && grant.user.since === since
     } else {
       const credentials = headers.authorization === undefined ? undefined : parseCredentials(headers.authorization)
       this.user = credentials === undefined ? this.#anonymous() : this.#logIn(credentials)
@@ -285,11 +287,13 @@ export class Caller {
   #anonymous(): User {
     const user = this.#access.users.default
     if (user.isEnabled && user.isOpen) return user
+    if (this.#access.users.isPending(user.name)) throw accessErrors.users_unknown()
     throw httpErrors.unauthorized({ problem: 'this server requires a user and password' })
   }
 
   #logIn({ name, password }: Credentials): User {
     const { users, guard } = this.#access
+    if (users.isPending(name)) throw accessErrors.users_unknown()
     const nowMs = this.#clock.now()
     const waitMs = guard.waitMs(this.#address, name, nowMs)
     const user = waitMs > 0 ? undefined : users.authenticate(name, password)

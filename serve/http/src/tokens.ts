@@ -5,7 +5,7 @@
  */
 
 import { hash } from 'node:crypto'
-import { textOf, User } from '@orbitkv/access'
+import { accessErrors, textOf, User } from '@orbitkv/access'
 import { messageOf, second } from '@orbitkv/base'
 import { KvSession, type StoredGrant, type TokenRequest } from '@orbitkv/kv'
 import type { Router } from '@orbitkv/routing'
@@ -24,6 +24,8 @@ interface GrantRecord {
   readonly rules: readonly string[]
   /** Ties the token to the passwords that its user had. */
   readonly passwords: string
+  /** Its user's `since`, which makes the token end with that user. Absent for 0. */
+  readonly since?: number
 }
 
 export function tokenIn(authorization: string | undefined): string | undefined {
@@ -40,10 +42,16 @@ export class Tokens {
   }
 
   async issue(user: User, rules: readonly string[], ttl: number): Promise<string> {
+    if (this.#users.isIncomplete) throw accessErrors.users_unknown()
     this.#scopeOf(rules)
     const random = Uint32Array.from({ length: 8 }, realRandomUint32)
     const token = prefix + Buffer.from(random.buffer).toString('base64url')
-    const record: GrantRecord = { user: user.name, rules, passwords: passwordsOf(user, token) }
+    const record: GrantRecord = {
+      user: user.name,
+      rules,
+      passwords: passwordsOf(user, token),
+      ...(user.since !== 0 && { since: user.since }),
+    }
     await this.#send({ kind: 'token', action: 'put', digest: digestOf(token), grant: JSON.stringify(record), ttl })
     return token
   }
@@ -52,13 +60,15 @@ export class Tokens {
     await this.#send({ kind: 'token', action: 'delete', digest: digestOf(token) })
   }
 
-  /** Undefined once it has expired or is revoked, or its user is disabled or has other passwords. */
+  /** Undefined once it has expired or is revoked, or its user has been disabled or deleted, or has other passwords. */
   async lookUp(token: string): Promise<(Grant & Pick<StoredGrant, 'leftMs'>) | undefined> {
+    if (this.#users.isIncomplete) throw accessErrors.users_unknown()
     const stored = await this.#send({ kind: 'token', action: 'get', digest: digestOf(token) })
     if (stored === undefined) return undefined
     const record = JSON.parse(stored.grant) as GrantRecord
     const user = this.#users.get(record.user)
-    if (user?.isEnabled !== true || passwordsOf(user, token) !== record.passwords) return undefined
+    if (user?.isEnabled !== true || user.since !== (record.since ?? 0)) return undefined
+    if (passwordsOf(user, token) !== record.passwords) return undefined
     return { user, scope: this.#scopeOf(record.rules), leftMs: stored.leftMs }
   }
 

@@ -24,7 +24,7 @@ export const keyspaceTable = {
     otherGenerations: { first: 113, last: 127 },
   },
   etcd: { keys: 160, leases: 161, leased: 162, documents: 163, tokens: 164 },
-  kv: { receipts: 288, lanes: 294, tokens: 295 },
+  kv: { receipts: 288, lanes: 294, tokens: 295, users: 296 },
   transactions: { prepared: 289, decisions: 290, dependencies: 291 },
   shard: { ownership: 292 },
   actors: {

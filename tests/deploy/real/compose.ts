@@ -11,13 +11,14 @@ const project = `orbit-test-${process.pid}`
 /** No port is published, and no limit exceeds the machine's own. */
 const overrides = `services:
 ${[1, 2, 3].map((n) => `  node-${n}: { image: "${image}", ports: !reset [], ulimits: { nofile: 10000, nproc: 10000 } }`).join('\n')}
+  secure-etcd: { image: "${image}" }
   prometheus: { ports: !reset [] }
 networks: { default: { internal: ${hasDocker} } }`
 
 export async function compose(t: TestContext, lab: Lab): Promise<void> {
   const first = lab.engine.within([], { COMPOSE_PROJECT_NAME: project, BACKUP_VOLUME: '' })
   // A later shell has none of the first one's secrets.
-  const shell = first.within(['env', '-u', 'PASSWORD', '-u', 'CLUSTER_SECRET'])
+  const shell = first.within(['env', '-u', 'PASSWORD', '-u', 'CLUSTER_SECRET', '-u', 'ETCD_PASSWORD'])
   const follow = (text: string, place = shell) =>
     place.run(
       manual('operating/kubernetes.md', text)

@@ -42,7 +42,15 @@ const serve: Command = {
     'The first signal stops new connections and finishes running requests within the drain timeout; a second stops the server at once. No acknowledged write is lost either way.',
   ],
   operands: [],
-  flags: [...serveFlags, ...commonFlags],
+  flags: [
+    ...serveFlags,
+    {
+      name: 'new',
+      kind: 'switch',
+      help: 'Create an empty store although create_if_missing is false, or another directory or the backup target has data. Pass it once.',
+    },
+    ...commonFlags,
+  ],
   examples: [
     { line: 'orbit serve', does: 'serve ./data on port 7379' },
     { line: 'orbit serve --data /var/lib/orbit --redis-port 6380', does: 'use another directory and port' },

@@ -12,7 +12,7 @@ export const accessKeys = [
     'redis.requirepass',
     text({
       default: '',
-      why: 'password of the default user; empty means no authentication. To keep it out of files, use the variable, or a hash in redis.acl_file',
+      why: 'declares the default user, with this password and all rights. To keep it out of files, use the variable, or a hash in redis.acl_file',
     }),
     { isSecret: true },
   ),
@@ -20,7 +20,7 @@ export const accessKeys = [
     'redis.acl_file',
     text({
       default: '',
-      why: 'Redis ACL file, read at startup and written by ACL SAVE; its default user overrides redis.requirepass',
+      why: 'Redis ACL file that declares users; edits apply within seconds, and the default user is off unless it is declared',
     }),
   ),
   configKey(
@@ -39,7 +39,10 @@ export const accessKeys = [
     'redis.tls_port',
     count({ default: 0, min: 0, max: 65_535, why: 'TLS port, in addition to the plain one; 0: none' }),
   ),
-  configKey('redis.tls_only', flag({ default: false, why: 'disable the plaintext port' })),
+  configKey(
+    'redis.tls_only',
+    flag({ default: false, why: 'disable the plaintext port, and use TLS for HTTP, orders and the etcd API too' }),
+  ),
   configKey(
     'redis.tls_cert_file',
     text({ default: '', why: 'server certificate chain (PEM); reloaded when it changes' }),

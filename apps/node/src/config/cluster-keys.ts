@@ -164,6 +164,11 @@ export function clusterFaults(valueOf: ValueOf): { path: string; fault: string }
     [!/^[\w.-]{0,128}$/.test(valueOf('node.zone')), 'node.zone', nameRule],
     [!namePattern.test(value('name')), 'cluster.name', nameRule],
     [isOpen, 'cluster.host', 'is not a loopback address, so it needs cluster.secret or cluster.tls_cert_file'],
+    [
+      valueOf('redis.tls_only') && !isLoopback(value('host')) && value('tls_cert_file') === '',
+      'cluster.tls_cert_file',
+      'must be set, since redis.tls_only is set and the peer port would carry data in clear text',
+    ],
     ...(['secret', 'previous_secret'] as const).map(
       (key) => [value(key) !== '' && value(key).length < secretLengthMin, `cluster.${key}`, secretRule] as const,
     ),

@@ -68,7 +68,8 @@ export const etcdKeys = [
 export function etcdFaults(valueOf: ValueOf): { path: string; fault: string }[] {
   const required = ['etcd.tls_cert_file', 'etcd.tls_key_file']
   const given = [...required, 'etcd.tls_ca_cert_file'].find((path) => valueOf(path) !== '')
-  if (given === undefined) return []
+  // Under `redis.tls_only`, the Redis certificate stands in for a missing one.
+  if (given === undefined || (given === 'etcd.tls_ca_cert_file' && valueOf('redis.tls_only'))) return []
   return required
     .filter((path) => valueOf(path) === '')
     .map((path) => ({ path, fault: `must be set together with ${given}` }))

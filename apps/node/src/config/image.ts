@@ -1,8 +1,8 @@
 /**
  * Settles the variables of the container image against the operator's file.
  *
- * The file's data directory wins, unless the image's already holds data or the file's has no volume. The image's addresses
- * win, because the container's published ports lead to them. A value of the file that loses is reported with its remedy.
+ * The file's data directory wins, unless the image's already holds data or the file's has no volume. It is then reported
+ * with its remedy. The image's addresses are defaults, so the file's always win.
  */
 
 import { accessSync, constants, existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
@@ -86,12 +86,8 @@ export function settleImageDefaults(
       values.set(path, { ...used, overruled: { origin: wanted.origin, reason, remedy } })
     }
     const [kept, asked] = [used, wanted].map(({ value }) => resolve(folder, String(value)))
-    if (path !== dataKey) {
-      overrule(
-        `the image sets ${variable}=${used.value}`,
-        `to use the file's value, set ${variable} to an empty string`,
-      )
-    } else if (kept !== asked && holdsData(kept)) {
+    if (path !== dataKey) values.set(path, wanted)
+    else if (kept !== asked && holdsData(kept)) {
       const remedy =
         holdsData(asked) && asked !== dirname(kept)
           ? `keep both volumes, because ${asked} holds data too; to use that data instead, set ${variable}=${asked}`

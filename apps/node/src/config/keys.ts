@@ -80,12 +80,12 @@ const ownKeys = [
   configKey('persistence.mmap.data_dir', folderSetting(), { aliases: ['ORBIT_DATA_DIR'] }),
   configKey(
     'persistence.mmap.create_if_missing',
-    flag({ default: true, why: 'if false, the server does not start without an existing store, on any backend' }),
+    flag({
+      default: true,
+      why: 'if false, only `orbit serve --new` and `orbit restore` create the store, on any backend',
+    }),
   ),
-  configKey(
-    'persistence.mmap.commands_may_create',
-    flag({ default: true, why: 'if false, create_if_missing = false also binds commands such as put and import' }),
-  ),
+  configKey('persistence.mmap.commands_may_create', fixedFlag(false, 'commands obey create_if_missing')),
   configKey('persistence.mmap.sync_mode', syncModeSetting()),
   configKey(
     fileSizePath,
@@ -146,10 +146,7 @@ const ownKeys = [
       why: 'how long shutdown waits for running requests',
     }),
   ),
-  configKey(
-    'server.reload_on_sighup',
-    flag({ default: false, why: 'SIGHUP reads the certificates and users again, instead of ending the server' }),
-  ),
+  configKey('server.reload_on_sighup', fixedFlag(true, 'SIGHUP reads the certificates and users again')),
   configKey(
     'server.write_thread',
     flag({
@@ -384,8 +381,18 @@ function withPaths<Value>(setting: Setting<Value>, settings: object, pathOf: (na
   return { ...setting, why: renameSettings(setting.why, settings, pathOf) }
 }
 
+/** A switch whose one value has become the rule. */
+function fixedFlag(value: boolean, rule: string): Setting<boolean> {
+  const base = flag({ default: value, why: `can only be ${value}: ${rule}` })
+  const parse: Setting<boolean>['parse'] = (raw) => {
+    const parsed = base.parse(raw)
+    return 'value' in parsed && parsed.value !== value ? { fault: `${base.why}; remove the setting` } : parsed
+  }
+  return { ...base, parse }
+}
+
 function folderSetting(): Setting<string> {
-  const base = text({ default: './data', why: 'the data directory, relative to the working directory' })
+  const base = text({ default: './data', why: 'the data directory; the default is relative to the working directory' })
   return { ...base, parse: (raw) => (raw === '' ? { fault: 'must name a directory' } : base.parse(raw)) }
 }
 

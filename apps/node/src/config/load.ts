@@ -7,15 +7,15 @@
 
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { assert, nearest, valueWithoutSecrets, withoutSecrets } from '@orbitkv/base'
+import { assert, isBareNumber, messageOf, nearest, valueWithoutSecrets, withoutSecrets } from '@orbitkv/base'
 import { cliErrors } from '../errors.ts'
 import { escapeText } from '../text.ts'
 import { applyBackendDirectory } from './backend-keys.ts'
 import { readDocument } from './document.ts'
-import { generatedNotes } from './generated.ts'
 import { isInImage, missingVolumeFault, settleImageDefaults, withoutPortLinks } from './image.ts'
 import type { ConfigKey } from './key.ts'
 import { type ComputedPath, type ConfigPath, configKeys, otherVariables, relationFaults, type ValueOf } from './keys.ts'
+import { isPath, settlePath } from './paths.ts'
 import { unusedKeys } from './unused-keys.ts'
 
 export const defaultConfigFile = 'orbit.toml'
@@ -27,8 +27,6 @@ export interface Origin {
   readonly kind: 'default' | 'file' | 'environment' | 'flag'
   /** For messages: `orbit.toml:12`, `ORBIT_DATA_DIR`, `--data` or `default`. */
   readonly label: string
-  /** `orbit config show` of a release up to 0.7.0 wrote this line as a default. It counts as set all the same. */
-  readonly isShownDefault?: boolean
   /** The line has `unsetMark` above it. */
   readonly isUnsetIfDefault?: boolean
 }
@@ -46,8 +44,6 @@ export interface ConfigNote {
   readonly origin: Origin
   readonly note: string
   readonly remedy?: string | undefined
-  /** JSON lists it only with --strict, because a script may expect no notes for a configuration that works. */
-  readonly isStrict?: boolean | undefined
 }
 
 export interface EffectiveValue {
@@ -56,7 +52,7 @@ export interface EffectiveValue {
   readonly origin: Origin
   /** The value from a source of lower precedence. */
   readonly replaced?: EffectiveValue | undefined
-  /** Set if the file has another value, which loses to that of the container image. */
+  /** Set if the file has another value, which loses to the data directory of the container image. */
   readonly overruled?: { readonly origin: Origin; readonly reason: string; readonly remedy: string }
 }
 
@@ -124,8 +120,8 @@ export interface ConfigInput {
  */
 export function loadConfig({ env: given, folder, args }: ConfigInput): Configuration {
   const env = withoutPortLinks(given)
-  const reading = new Reading()
   const file = readFile(args.text('config'), folder)
+  const reading = new Reading(file?.path, folder)
   if (file !== undefined) {
     const lines = linesOfKeys(file.text)
     const labelOf = (path: string) => (lines.has(path) ? `${file.path}:${lines.get(path)}` : file.path)
@@ -135,7 +131,6 @@ export function loadConfig({ env: given, folder, args }: ConfigInput): Configura
       return {
         kind: 'file',
         label: labelOf(path),
-        ...(comment.endsWith(' (default)') && { isShownDefault: true }),
         ...(comment.endsWith(unsetMark) && { isUnsetIfDefault: true }),
       }
     })
@@ -166,6 +161,13 @@ class Reading {
     configKeys.map((key) => [key.path, { key, value: key.setting.default, origin: fromDefault }]),
   )
   readonly #faults: ConfigFault[] = []
+  readonly #file: string | undefined
+  readonly #folder: string
+
+  constructor(file: string | undefined, folder: string) {
+    this.#file = file
+    this.#folder = folder
+  }
 
   knows(path: string): boolean {
     return this.#keys.has(path)
@@ -184,9 +186,20 @@ class Reading {
     const key = this.#keys.get(path)
     assert(key !== undefined, `${path} is a known configuration key`)
     const parsed = key.setting.parse(raw)
-    if ('fault' in parsed) this.fault({ key: path, value: raw, origin, fault: parsed.fault })
-    else if (!origin.isUnsetIfDefault || parsed.value !== key.setting.default)
-      this.values.set(path, { key, value: parsed.value, origin, replaced: this.values.get(path) })
+    const refuse = (fault: string): void => this.fault({ key: path, value: raw, origin, fault })
+    // A flag has been parsed already.
+    if (origin.kind !== 'flag' && lacksUnit(key, raw)) refuse(`needs a unit, as in "${raw}ms", "${raw}s" or "${raw}d"`)
+    else if ('fault' in parsed) refuse(parsed.fault)
+    else if (!origin.isUnsetIfDefault || parsed.value !== key.setting.default) {
+      let { value } = parsed
+      try {
+        if (isPath(path, value))
+          value = settlePath(value, origin.kind === 'file' ? this.#file : undefined, this.#folder)
+        this.values.set(path, { key, value, origin, replaced: this.values.get(path) })
+      } catch (error) {
+        refuse(messageOf(error))
+      }
+    }
   }
 
   finish(file: string | undefined, env: Env): Configuration {
@@ -205,7 +218,7 @@ class Reading {
       note: `has no effect: ${reason}`,
       remedy,
     }))
-    return new Configuration(file, this.#faults, [...notes, ...generatedNotes(this.values)], this.values)
+    return new Configuration(file, this.#faults, notes, this.values)
   }
 
   /** Only `orbit backup` has --keep. It runs no schedule, so the schedule's intervals must not limit the flag. */
@@ -217,6 +230,12 @@ class Reading {
   }
 
   readonly #valueOf = ((path: string) => this.values.get(path)?.value) as ValueOf
+}
+
+/** The name of a setting may give the unit instead. The S3 timeout is in seconds, as its description says. */
+function lacksUnit({ path, setting }: ConfigKey, raw: unknown): boolean {
+  const hasOwnUnit = /_ms(_|$)/.test(path) || path === 'persistence.s3.connection_timeout'
+  return setting.kind === 'duration' && !hasOwnUnit && isBareNumber(String(raw))
 }
 
 interface ConfigFile {

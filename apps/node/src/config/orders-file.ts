@@ -1,6 +1,6 @@
 /** Reads the file of `orbit serve --orders`: instruments, operators and the archive. Manual: docs/orders.md */
 
-import { messageOf, OrbitError, parseDuration, snakeCase } from '@orbitkv/base'
+import { isBareNumber, messageOf, OrbitError, parseDuration, snakeCase } from '@orbitkv/base'
 import {
   assertClickHouseOptions,
   type ClickHouseOptions,
@@ -12,6 +12,7 @@ import {
 } from '@orbitkv/orders'
 import { parse, TomlError } from 'smol-toml'
 import { readOperatorFile } from './operator-file.ts'
+import { settlePath } from './paths.ts'
 
 export interface OrdersFile {
   readonly instruments: RuleSet
@@ -48,7 +49,7 @@ const ruleByKey = new Map(ruleNames.map((name) => [snakeCase(name), name]))
  */
 export function readOrdersFile(path: string): OrdersFile {
   try {
-    return interpret(parse(readOperatorFile(path).toString()))
+    return interpret(parse(readOperatorFile(path).toString()), path)
   } catch (error) {
     const location = error instanceof TomlError ? `${path}:${error.line}` : path
     const reason = error instanceof OrbitError ? error.details.problem : messageOf(error).split('\n', 1)[0]
@@ -72,7 +73,7 @@ function ruleProblems(instruments: RuleSet): string[] {
   })
 }
 
-function interpret(document: unknown): OrdersFile {
+function interpret(document: unknown, path: string): OrdersFile {
   const top = tableOf(document, 'the file', [
     'instruments',
     'operators',
@@ -89,9 +90,7 @@ function interpret(document: unknown): OrdersFile {
   if (eventsKept !== undefined && !(Number.isSafeInteger(eventsKept) && (eventsKept as number) > 0)) {
     throw new Error('events_kept must be a positive integer')
   }
-  const receiptsKeptMs = top.receipts_kept === undefined ? undefined : parseDuration(String(top.receipts_kept)) || 0
-  if (receiptsKeptMs === 0 || typeof top.receipts_kept === 'number')
-    throw new Error('receipts_kept must be a duration such as "90d"')
+  const receiptsKeptMs = durationOf(top.receipts_kept, 'receipts_kept', '90d')
   const entries = Object.entries(tableOf(top.instruments ?? {}, 'instruments')).map(([name, rules]) => {
     const given = Object.entries(tableOf(rules, `instruments.${name}`))
     return [name, Object.fromEntries(given.map(([key, value]) => [ruleByKey.get(key) ?? key, value]))]
@@ -104,12 +103,13 @@ function interpret(document: unknown): OrdersFile {
     eventsKept: eventsKept as number | undefined,
     receiptsKeptMs,
     keepsRetiredNames,
-    ...archiveOf(top.archive),
+    ...archiveOf(top.archive, path),
   }
 }
 
 function archiveOf(
   section: unknown,
+  path: string,
 ): Pick<OrdersFile, 'archiveIntervalMs' | 'archiveKeptMs' | 'archiveMergeIntervalMs' | 'clickHouse' | 'parquet'> {
   const archive = tableOf(section ?? {}, 'archive', archiveKeys)
   const notText = Object.keys(archive).find((key) => typeof archive[key] !== 'string')
@@ -126,22 +126,28 @@ function archiveOf(
   if (section !== undefined && (url === undefined) === (parquet === undefined)) {
     throw new Error('archive needs either clickhouse or parquet')
   }
-  const durationOf = (key: string, example: string): number | undefined => {
-    const ms = archive[key] === undefined ? undefined : parseDuration(archive[key] as string) || 0
-    if (ms === 0) throw new Error(`archive.${key} must be a duration such as "${example}"`)
-    return ms
-  }
-  const archiveIntervalMs = durationOf('interval', '5s')
-  const archiveKeptMs = durationOf('kept', '365d')
-  const archiveMergeIntervalMs = durationOf('merge_interval', '10m')
+  const archiveIntervalMs = durationOf(archive.interval, 'archive.interval', '5s')
+  const archiveKeptMs = durationOf(archive.kept, 'archive.kept', '365d')
+  const archiveMergeIntervalMs = durationOf(archive.merge_interval, 'archive.merge_interval', '10m')
   if (archiveMergeIntervalMs !== undefined && parquet === undefined)
     throw new Error('archive.merge_interval needs parquet')
-  const holdMs = hold === undefined ? undefined : (parseDuration(hold) ?? Number.NaN)
-  if (Number.isNaN(holdMs)) throw new Error('archive.hold must be a duration such as "8m"')
-  const password = password_file && readOperatorFile(password_file).toString().trimEnd()
+  const holdMs = parseDuration(hold ?? '') === 0 ? 0 : durationOf(hold, 'archive.hold', '8m')
+  const password =
+    password_file &&
+    readOperatorFile(settlePath(password_file, path, '.'))
+      .toString()
+      .trimEnd()
   const clickHouse = url === undefined ? undefined : { url, database, table, username: user, password, holdMs }
   if (clickHouse !== undefined) assertClickHouseOptions(clickHouse)
-  return { archiveIntervalMs, archiveKeptMs, archiveMergeIntervalMs, clickHouse, parquet }
+  const target = !parquet || parquet.includes('://') ? parquet : settlePath(parquet, path, '.')
+  return { archiveIntervalMs, archiveKeptMs, archiveMergeIntervalMs, clickHouse, parquet: target }
+}
+
+function durationOf(value: unknown, key: string, example: string): number | undefined {
+  if (value === undefined) return undefined
+  const ms = isBareNumber(String(value)) ? undefined : parseDuration(String(value))
+  if (!ms) throw new Error(`${key} must be a duration such as "${example}"`)
+  return ms
 }
 
 function tableOf(value: unknown, name: string, keys?: readonly string[]): Table {

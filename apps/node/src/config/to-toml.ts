@@ -29,9 +29,8 @@ export function configToml(config: Configuration, comments: ReadonlyMap<string, 
   return `${[header, ...blocks].join('\n\n')}\n`
 }
 
-function originText({ key, value, origin }: EffectiveValue): string {
-  if (origin.kind === 'default') return unsetMark
-  return origin.isShownDefault && value === key.setting.default ? '(default)' : `(${origin.label})`
+function originText({ origin }: EffectiveValue): string {
+  return origin.kind === 'default' ? unsetMark : `(${origin.label})`
 }
 
 function sectionOf(key: ConfigKey): string {

@@ -166,7 +166,6 @@ export function unusedKeys(values: Values, env: Env): (EffectiveValue & Explanat
     const { path, later } = given.key
     if (given.overruled !== undefined) return { ...given, ...given.overruled }
     if (given.origin.kind === 'default' || isFromImage(given.origin.label, env)) return []
-    if (given.origin.isShownDefault && given.value === given.key.setting.default) return []
     if (later !== undefined) return { ...given, reason: later }
     const rule = rules.find(({ keys, isUnused }) => keys.test(path) && isUnused(valueOf, env))
     return rule === undefined ? [] : { ...given, reason: rule.reason, remedy: rule.remedy }

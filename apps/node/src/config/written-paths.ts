@@ -58,11 +58,12 @@ export function unwritableSetting(setting: string, value: string): Error[] {
 }
 
 /** `mounts` is the text of /proc/self/mountinfo, in which a mount's source directory precedes its mount point. */
-export function privateTmpWarnings(config: Configuration, mounts: string = readMounts()): string[] {
+export function privateTmpErrors(config: Configuration, mounts: string = readMounts()): Error[] {
   const points = [...mounts.matchAll(/\/systemd-private-\S+ (\/\S+)/g)].map(([, point]) => point + sep)
   return placesOf(config)
+    .filter(({ setting }) => setting !== 'persistence.mmap.data_dir' || config.get('persistence.backend') !== 'memory')
     .filter(({ path }) => points.some((point) => placeOf(path).startsWith(point)))
-    .map(({ setting, path }) => `${setting} names ${path}, which systemd deletes at each stop (PrivateTmp=); move it`)
+    .map((place) => cliErrors.private_tmp({ ...place }))
 }
 
 function readMounts(): string {

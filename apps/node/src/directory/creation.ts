@@ -1,12 +1,11 @@
-/** `create_if_missing = false` keeps the server from putting an empty store where a volume is missing. Commands obey it only on request. */
+/** `create_if_missing = false` keeps the server and commands from putting an empty store where a volume is missing. */
 
 import { resolve } from 'node:path'
-import { warnOnce } from '@orbitkv/base'
 import { shardsFileName } from '@orbitkv/engine'
 import { hasStore } from '@orbitkv/log/layout'
 import { realDisk } from '@orbitkv/runtime'
 import type { ConfigPath } from '../config/keys.ts'
-import type { Configuration } from '../config/load.ts'
+import { Configuration } from '../config/load.ts'
 import { cliErrors } from '../errors.ts'
 import { isClusterNode } from './cluster.ts'
 
@@ -19,7 +18,15 @@ export function keyAgainstCreation({ get }: Configuration): ConfigPath | undefin
     : undefined
 }
 
-/** Warns if a command is about to create the store that the configuration protects, or throws `cli.store_required` if it may not. */
+/** The configuration of a start with `--new`. */
+export function allowingCreation(config: Configuration): Configuration {
+  const key = 'persistence.rocksdb.create_if_missing'
+  if (config.get(key)) return config
+  const allowed = { ...config.effective(key), value: true, origin: { kind: 'flag', label: '--new' } } as const
+  return new Configuration(config.file, config.faults, config.notes, new Map(config.values).set(key, allowed))
+}
+
+/** Throws `cli.store_required` if a command is about to create the store that the configuration protects. */
 export function checkCreation(config: Configuration): void {
   const setting = keyAgainstCreation(config)
   const path = config.get('persistence.mmap.data_dir')
@@ -30,12 +37,7 @@ export function checkCreation(config: Configuration): void {
   if (configured.origin.kind !== 'default' && resolve(String(configured.value)) !== resolve(path)) return
   // A server may get its directory from a flag or a variable too. It does not if the one that they replace has a store.
   while (configured.origin.kind === 'environment' && configured.replaced !== undefined) configured = configured.replaced
-  if (isStore(String(configured.value))) return
-  if (!config.get('persistence.mmap.commands_may_create')) throw cliErrors.store_required({ path, setting })
-  warnOnce(
-    'ORBIT_STORE_CREATED',
-    `this command creates a store in ${path}, although ${setting} is false; if a volume is missing, remove the new store before the server starts`,
-  )
+  if (!isStore(String(configured.value))) throw cliErrors.store_required({ path, setting })
 }
 
 function isStore(path: string): boolean {

@@ -1,6 +1,6 @@
 /**
- * Connects the configuration to the settings that a data directory records. A server applies only its configuration, and
- * records it. A command applies the record wherever the operator has set nothing, and never writes it.
+ * Connects the configuration to the settings that a data directory records. The record applies wherever the operator
+ * has set nothing. A server adds its settings to it, and a command never writes it.
  */
 
 import { type RecordedOption, readSettingsRecord, recordedOptions, type SettingsRecord } from '@orbitkv/engine'
@@ -36,10 +36,11 @@ function isSet(config: Configuration, option: RecordedOption): boolean {
   return config.effective(recordedKeys[option]).origin.kind !== 'default'
 }
 
-/** The options that a server with this configuration records. */
+/** The options that a server with this configuration records: those that it sets, and the others that are recorded. */
 export function configuredOptions(config: Configuration): Options {
   const settings = storeSettings(config.get)
-  return Object.fromEntries(recordedOptions.filter((name) => isSet(config, name)).map((name) => [name, settings[name]]))
+  const set = recordedOptions.filter((name) => isSet(config, name)).map((name) => [name, settings[name]])
+  return { ...validOptions(serverRecord(config)), ...Object.fromEntries(set) }
 }
 
 export function validOptions(record: SettingsRecord | undefined): Options {
@@ -56,7 +57,7 @@ export function optionsFromRecord(config: Configuration): Options {
   const defaults = storeSettings(config.get)
   const isLowerLimit = (name: string, value: unknown): boolean =>
     (name === 'storedBytesMax' || name === 'valueBytesMax') && value !== 0 && Number(value) < Number(defaults[name])
-  const recorded = Object.entries(validOptions(storeRecord(config)))
+  const recorded = Object.entries(validOptions(serverRecord(config)))
   return Object.fromEntries(
     recorded.filter(([name, value]) => !isSet(config, name as RecordedOption) && !isLowerLimit(name, value)),
   )
@@ -67,7 +68,7 @@ export function valueBytesMaxOf(config: Configuration): number {
   return optionsFromRecord(config).valueBytesMax ?? config.get('store.value_bytes_max')
 }
 
-/** For `orbit config show`: what commands take from the record, by configuration key. */
+/** For `orbit config show`: what comes from the record, by configuration key. */
 export function recordedValues(config: Configuration): ReadonlyMap<string, RecordedValue> {
   const origin = `the record of settings in ${config.get('persistence.mmap.data_dir')}`
   return new Map(

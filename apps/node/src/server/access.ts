@@ -1,6 +1,5 @@
 /** Builds the access control settings and the user registry from the configuration. */
 
-import { existsSync } from 'node:fs'
 import { type AccessRegistry, accessConfig, type ClientTableOptions } from '@orbitkv/access'
 import { GiB, MiB, minute } from '@orbitkv/base'
 import { type AccessSettings, createAccessRegistry } from '@orbitkv/redis'
@@ -10,9 +9,7 @@ import type { Configuration } from '../config/load.ts'
 import { auditFile } from './audit-file.ts'
 import type { WorkerContext } from './component.ts'
 import { nodeWarnings } from './monitoring/warnings.ts'
-import { onReload } from './reload.ts'
-import { usersFile } from './users-file.ts'
-import { UsersWatch } from './users-watch.ts'
+import { usersFile } from './users/file.ts'
 
 /** The protocols need room for their largest requests. */
 const buffersBytesMin = 128 * MiB
@@ -24,21 +21,14 @@ const otherBuffersBytes = 1 * GiB
  * components of a worker use the same one.
  */
 export function accessRegistry(worker: WorkerContext): AccessRegistry {
-  const { config, logger, index } = worker
-  const registry = createAccessRegistry({ ...accessOf(config, { marks: true }), clients: clientTableOptions(worker) })
+  const { config } = worker
+  const registry = createAccessRegistry({ ...accessOf(config), clients: clientTableOptions(worker) })
   const auditPath = config.get('access.audit_file')
   if (auditPath !== '') {
     const file = auditFile(auditPath, worker)
     registry.audit.write = file
+    registry.audit.sync = file.sync
     worker.shared(nodeWarnings).sources.push(file.warnings)
-  }
-  if (index === 0) {
-    const path = registry.file?.path
-    if (path !== undefined && !existsSync(path))
-      logger.log('warn', `the ACL file ${path} does not exist, so there is only the default user; ACL SAVE creates it`)
-    const watch = new UsersWatch(registry, worker)
-    worker.shared(nodeWarnings).sources.push(() => watch.warnings())
-    onReload(worker, () => void watch.reload())
   }
   return registry
 }
@@ -64,13 +54,12 @@ export function clientTableOptions(worker: WorkerContext): ClientTableOptions {
   }
 }
 
-export function accessOf(config: Configuration, { marks = false } = {}): AccessSettings {
+export function accessOf(config: Configuration): AccessSettings {
   const path = config.get('redis.acl_file')
-  const directory = config.get('persistence.backend') === 'memory' ? undefined : config.get('persistence.mmap.data_dir')
   return {
     limits: accessConfig.parse(accessSettings(config.get)),
     password: config.get('redis.requirepass'),
     hasChannelsAtFirst: config.get('redis.acl_pubsub_default') === 'allchannels',
-    ...(path === '' ? {} : { file: usersFile(path, { directory, marks }) }),
+    ...(path === '' ? {} : { file: usersFile(path) }),
   }
 }

@@ -7,6 +7,7 @@
  */
 
 import { appendFileSync } from 'node:fs'
+import { MessageChannel } from 'node:worker_threads'
 import type { AuditEntry } from '@orbitkv/access'
 import { startOwnThread } from '@orbitkv/runtime'
 import { stateOf, whyUnreadable } from '../config/operator-file.ts'
@@ -18,11 +19,14 @@ const ownerOnly = { mode: 0o600 }
 const waitMsMax = 100
 const startWaitMsMax = 5000
 const stopWaitMsMax = 5000
+const syncWaitMsMax = 5000
 /** Entries beyond this many are lost, and counted. */
 const pendingMax = 10_000
 
 export interface AuditFile {
   (entry: AuditEntry, nowMs: number): void
+  /** Resolves to whether the last entry is on disk. */
+  sync(): Promise<boolean>
   warnings(): Promise<Warning[]>
 }
 
@@ -30,7 +34,7 @@ export interface AuditFile {
  * Returns a function that appends one audit entry. Throws if the file is not writable at startup. Later write failures
  * are logged, and do not fail requests.
  */
-export function auditFile(path: string, { logger, onStop }: WorkerContext): AuditFile {
+export function auditFile(path: string, { clock, logger, onStop }: WorkerContext): AuditFile {
   try {
     appendFileSync(path, '', ownerOnly)
   } catch (error) {
@@ -81,6 +85,18 @@ export function auditFile(path: string, { logger, onStop }: WorkerContext): Audi
     dropped = 0
     if (!isBehind) catchUp(waitMsMax)
   }
+  const sync = async (): Promise<boolean> => {
+    if (!isRunning || dropped > 0) return false
+    const { port1, port2: answer } = new MessageChannel()
+    thread.postMessage({ answer }, [answer])
+    return new Promise<boolean>((resolve) => {
+      const timer = clock.after(syncWaitMsMax, () => resolve(false))
+      port1.once('message', (isSynced: boolean) => {
+        timer.cancel()
+        resolve(isSynced)
+      })
+    }).finally(() => port1.close())
+  }
   let failed = { count: 0, state: '' }
   /** A failure also ends when the file changes, since another worker may write the next entry. */
   const isFailing = async (): Promise<boolean> => {
@@ -92,5 +108,5 @@ export function auditFile(path: string, { logger, onStop }: WorkerContext): Audi
   }
   const text = `the audit log ${path} loses entries; make it writable, and the next entry ends this warning`
   const warnings = async (): Promise<Warning[]> => ((await isFailing()) ? [{ kind: 'audit-failing', text }] : [])
-  return Object.assign(write, { warnings })
+  return Object.assign(write, { sync, warnings })
 }

@@ -1,7 +1,7 @@
 /** The thread that appends to the audit log, for audit-file.ts. It posts the error that begins a run of lost entries. */
 
-import { appendFileSync } from 'node:fs'
-import { parentPort, workerData } from 'node:worker_threads'
+import { appendFileSync, closeSync, fstatSync, fsyncSync, openSync } from 'node:fs'
+import { type MessagePort, parentPort, workerData } from 'node:worker_threads'
 
 const { path, mode, pending, failures } = workerData as {
   path: string
@@ -11,7 +11,13 @@ const { path, mode, pending, failures } = workerData as {
 }
 let lost = 0
 
-parentPort!.on('message', ({ entry, dropped }: { entry: object; dropped: number }) => {
+parentPort!.on('message', (message: { entry: object; dropped: number } | { answer: MessagePort }) => {
+  if ('answer' in message) message.answer.postMessage(lost === 0 && sync())
+  else append(message.entry, message.dropped)
+})
+countDown()
+
+function append(entry: object, dropped: number): void {
   lost += dropped
   const line = JSON.stringify({ ...entry, ...(lost > 0 && { lost }) })
   try {
@@ -24,8 +30,22 @@ parentPort!.on('message', ({ entry, dropped }: { entry: object; dropped: number 
   }
   Atomics.store(failures, 0, lost)
   countDown()
-})
-countDown()
+}
+
+function sync(): boolean {
+  try {
+    const descriptor = openSync(path, 'a', mode)
+    try {
+      // A pipe or a terminal has nothing to sync.
+      if (fstatSync(descriptor).isFile()) fsyncSync(descriptor)
+    } finally {
+      closeSync(descriptor)
+    }
+    return true
+  } catch {
+    return false
+  }
+}
 
 function countDown(): void {
   Atomics.sub(pending, 0, 1)

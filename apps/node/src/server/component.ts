@@ -24,8 +24,6 @@ export interface NodeOptions {
   readonly env: Env
   /** What was found before the start. It has been logged, and stays in the status until the server stops. */
   readonly startWarnings?: readonly Warning[] | undefined
-  /** Whether this start of a single server has created its store. */
-  readonly startsEmpty?: boolean | undefined
   /**
    * Aborts a startup that is waiting, for example for the coordinator. A worker's signal also aborts if another worker
    * fails to start.

@@ -55,7 +55,7 @@ export function portsOf(config: Configuration, isSharded: boolean): Port[] {
     isTls: hasPeerTls,
     needsCertificate: hasPeerTls,
   })
-  const hasEtcdTls = get('etcd.tls_cert_file') !== ''
+  const hasEtcdTls = get('etcd.tls_cert_file') !== '' || isTlsOnly
   const metricsKey = 'monitoring.metrics_endpoint'
   const ports: (Port | false)[] = [
     !isTlsOnly && { listener: 'redis', name: 'Redis', ...at('redis.port', get('redis.port')), ...clear },

@@ -3,6 +3,7 @@
  * input's unit. Numbers pass through unchanged. Invalid text yields a message that describes the accepted forms.
  */
 
+import { durationUnits, second } from '@orbitkv/base'
 import { type Unit, unit } from '../model/units.ts'
 
 const byteNames: Readonly<Record<string, number>> = {
@@ -27,11 +28,7 @@ const timeNames: Readonly<Record<string, number>> = {
   ns: 1e-9,
   us: 1e-6,
   µs: 1e-6,
-  ms: 1e-3,
-  s: 1,
-  min: 60,
-  h: 3600,
-  d: 86_400,
+  ...Object.fromEntries(Object.entries(durationUnits).map(([name, ms]) => [name, ms / second])),
   day: 86_400,
   days: 86_400,
 }
@@ -39,7 +36,8 @@ const monthSeconds = 30 * 86_400
 const yearSeconds = 365 * 86_400
 /** The length in seconds of each period that a rate may use, as in `2000/s` or `5M/day`. */
 const periods = new Map([
-  ...Object.entries(timeNames),
+  // In a rate, `/m` could be a minute or a month.
+  ...Object.entries(timeNames).filter(([name]) => name !== 'm'),
   ...Object.entries({ sec: 1, second: 1, minute: 60, hr: 3600, hour: 3600, week: 7 * 86_400 }),
   ...Object.entries({ mo: monthSeconds, month: monthSeconds, y: yearSeconds, year: yearSeconds }),
 ])
@@ -77,6 +75,7 @@ export function readAmount(raw: unknown, unitText: string): Amount {
   if (digits.includes(',') && !/^-?[1-9]\d{0,2}(,\d{2,3})*,\d{3}([.e]|$)/.test(digits))
     return { fault: 'has a comma that does not separate thousands; write decimals with a point, as in 1.5' }
   const number = Number(`${minus}${digits.replaceAll(/[,_]/g, '')}`)
+  if (wanted.get('s') === 1 && written.endsWith('M')) return { fault: 'could mean minutes or months; write min or d' }
   const factor = factorOf(name, wanted)
   if (factor === undefined) return fault
   const scale = rateScale(rate, unitText)
@@ -86,8 +85,10 @@ export function readAmount(raw: unknown, unitText: string): Amount {
     finite(Number(((number * factor * scale) / divisor).toPrecision(15)), fault)
   const prefix = wanted.get('B') === 1 ? /([kmgtpe]i?)b(?:\/|$)/i.exec(written) : null
   if (prefix === null || prefix[0].includes('B')) return amount(1)
-  // Data sheets write bandwidths as Gb/s. In a size, or in text that is all lower case, a small b is mostly a byte.
-  const isBits = wanted.get('s') === -1 && /^[A-Z]/.test(prefix[1])
+  // Data sheets write bandwidths as Gb/s. In a size, a small b is mostly a byte.
+  const isBits = wanted.get('s') === -1
+  if (isBits && !/^[A-Z]/.test(prefix[1]))
+    return { fault: 'could mean bits or bytes; write a unit such as GB/s or Gbit/s' }
   const note = `${raw.trim()} is read as ${isBits ? 'bits' : 'bytes'}; write a unit such as GB for bytes, or Gbit for bits`
   const read = amount(isBits ? 8 : 1)
   return 'fault' in read ? read : { ...read, note }

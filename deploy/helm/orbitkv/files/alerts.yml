@@ -77,9 +77,9 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.kind }}"
-      # `users` and `settings` are usual during a change. The other kinds that are left out have their own alerts.
+      # `settings` is usual during a change. The other kinds that are left out have their own alerts.
       - alert: OrbitNodeWarning
-        expr: orbit_node_warning{kind!~"users|settings|writes-refused|disk-high|certificate-expiring"} > 0
+        expr: orbit_node_warning{kind!~"settings|writes-refused|disk-high|certificate-expiring"} > 0
         for: 1m
         labels: { severity: warning }
         annotations:

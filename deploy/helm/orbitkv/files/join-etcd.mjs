@@ -34,7 +34,7 @@ async function rejoin() {
 }
 
 async function replaceMember(url) {
-  const call = (action, body) => request(`${url}/v3/cluster/member/${action}`, body)
+  const call = async (action, body) => request(`${url}/v3/cluster/member/${action}`, body, await logIn(url))
   for (let attempt = 1; ; attempt++) {
     try {
       const own = (await call('list', {})).members.find(isOwn)
@@ -50,12 +50,23 @@ async function replaceMember(url) {
   }
 }
 
+/** Resolves to the headers of a request. */
+async function logIn(url) {
+  try {
+    const { token } = await request(`${url}/v3/auth/authenticate`, { name: 'root', password: process.env.PASSWORD })
+    return { authorization: token }
+  } catch (error) {
+    if (error.message.includes('authentication is not enabled')) return {}
+    throw error
+  }
+}
+
 function isOwn({ peerURLs }) {
   return peerURLs.includes(ownUrl)
 }
 
-async function request(url, body) {
-  const post = body && { method: 'POST', body: JSON.stringify(body) }
+async function request(url, body, headers) {
+  const post = body && { method: 'POST', headers, body: JSON.stringify(body) }
   const reply = await fetch(url, { ...post, signal: AbortSignal.timeout(requestMsMax) })
   if (!reply.ok) throw new Error(`${url}: ${await reply.text()}`)
   return reply.json()

@@ -50,6 +50,13 @@ labels:
 {{ include "orbitkv.name" . }}-etcd.{{ .Release.Namespace }}.svc
 {{- end }}
 
+{{/* The client URLs of the chart's own etcd, with commas between them. */}}
+{{- define "orbitkv.etcdUrls" -}}
+{{- range $index := until (int .Values.etcd.members) -}}
+{{ if $index }},{{ end }}http://{{ include "orbitkv.name" $ }}-etcd-{{ $index }}.{{ include "orbitkv.etcdDomain" $ }}:2379
+{{- end }}
+{{- end }}
+
 {{/* The ports that clients use, by name. */}}
 {{- define "orbitkv.clientPorts" -}}
 http: 8080

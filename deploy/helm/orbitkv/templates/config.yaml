@@ -1,12 +1,7 @@
 {{/* The text of orbit.toml. It is part of the pod template, so a change reaches only the pods that are updated. */}}
 {{- define "orbitkv.config" -}}
 {{- $name := include "orbitkv.name" . }}
-{{- $coordinator := .Values.etcd.endpoints }}
-{{- if not $coordinator }}
-{{- range until (int .Values.etcd.members) }}
-{{- $coordinator = append $coordinator (printf "http://%s-etcd-%d.%s:2379" $name . (include "orbitkv.etcdDomain" $)) }}
-{{- end }}
-{{- end }}
+{{- $coordinator := .Values.etcd.endpoints | default (include "orbitkv.etcdUrls" . | splitList ",") }}
 {{- $peers := list }}
 {{- range until (int .Values.replicationFactor) }}
 {{- $peers = append $peers (printf "%s-%d.%s:7390" $name . (include "orbitkv.domain" $)) }}

@@ -32,6 +32,8 @@ metadata:
 data:
   join.mjs: |
     {{- .Files.Get "files/join-etcd.mjs" | nindent 4 }}
+  secure.mjs: |
+    {{- .Files.Get "files/secure-etcd.mjs" | nindent 4 }}
 ---
 apiVersion: v1
 kind: Service
@@ -72,6 +74,7 @@ spec:
           resources: {{ toJson .Values.etcd.resources }}
           env:
             - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: PASSWORD, valueFrom: { secretKeyRef: { name: {{ include "orbitkv.secret" . }}, key: etcd-password } } }
             - { name: MEMBER, value: {{ toJson $config | quote }} }
           volumeMounts:
             - { name: data, mountPath: /data }

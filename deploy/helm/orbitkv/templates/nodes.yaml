@@ -17,6 +17,10 @@ env:
   {{- if not (contains `"name":"ORBIT_REDIS_REQUIREPASS"` (toJson .Values.extraEnv)) }}
   - { name: ORBIT_REDIS_REQUIREPASS, valueFrom: { secretKeyRef: { name: {{ include "orbitkv.secret" . }}, key: password } } }
   {{- end }}
+  {{- if not .Values.etcd.endpoints }}
+  - { name: ORBIT_CLUSTER_COORDINATOR_USER, value: root }
+  - { name: ORBIT_CLUSTER_COORDINATOR_PASSWORD, valueFrom: { secretKeyRef: { name: {{ include "orbitkv.secret" . }}, key: etcd-password } } }
+  {{- end }}
   - { name: MACHINE, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
   - { name: NAMESPACE, value: {{ .Release.Namespace | quote }} }
   - { name: ZONE_LABEL, value: {{ .Values.zones.label | quote }} }
@@ -91,6 +95,18 @@ spec:
         - name: prepare
           command: [node, /etc/orbit/chart/lifecycle.mjs, start]
           {{- include "orbitkv.nodeContainer" . | nindent 10 }}
+        {{- if not .Values.etcd.endpoints }}
+        - name: secure-etcd
+          command: [node, /etc/orbit/etcd/secure.mjs]
+          {{- include "orbitkv.image" . | nindent 10 }}
+          resources: {{ toJson .Values.resources }}
+          env:
+            - { name: ORBIT_NODE_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: ORBIT_CLUSTER_COORDINATOR_PASSWORD, valueFrom: { secretKeyRef: { name: {{ include "orbitkv.secret" . }}, key: etcd-password } } }
+            - { name: ETCD_URLS, value: {{ include "orbitkv.etcdUrls" . | quote }} }
+          volumeMounts:
+            - { name: etcd-scripts, mountPath: /etc/orbit/etcd, readOnly: true }
+        {{- end }}
       containers:
         - name: orbitkv
           command: [sh, -c, 'ORBIT_NODE_ZONE=`cat /tmp/zone` exec orbit serve']
@@ -129,6 +145,9 @@ spec:
             sources:
               - serviceAccountToken: { path: token }
               - configMap: { name: kube-root-ca.crt }
+        {{- if not .Values.etcd.endpoints }}
+        - { name: etcd-scripts, configMap: { name: {{ $name }}-etcd } }
+        {{- end }}
         {{- with .Values.filesSecret }}
         - { name: secrets, secret: { secretName: {{ . }} } }
         {{- end }}

@@ -8,7 +8,7 @@ metadata:
     # The volumes outlive the release, and so must their password.
     helm.sh/resource-policy: keep
 data:
-  {{- range list "password" "cluster-secret" }}
+  {{- range list "password" "cluster-secret" "etcd-password" }}
   {{ . }}: {{ get $stored . | default (randAlphaNum 32 | b64enc) }}
   {{- end }}
 {{- end }}

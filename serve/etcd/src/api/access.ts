@@ -16,45 +16,14 @@ import {
 import { type Call, GrpcError, isServerStatus, type Peer, status, toGrpcError } from '@orbitkv/grpc'
 import type { Clock, Log } from '@orbitkv/runtime'
 import { root } from '../auth/accounts.ts'
+import { audited, type Described, describe, protocol } from '../auth/audited.ts'
 import { type Caller, isLoopback } from '../auth/authenticator.ts'
 import type { ShardReply, ShardRequest } from '../shard/service.ts'
 import { failures } from '../wire/failures.ts'
 import type { TxnRequest } from '../wire/kv.ts'
 import { isWrite, keysOf, noteDeletes } from './recorded-keys.ts'
 
-const protocol = 'etcd'
 const tokensMax = 10_000
-const audited: Readonly<Record<string, AuditEvent['event']>> = {
-  authenticate: 'login',
-  authEnable: 'user',
-  authDisable: 'user',
-  userAdd: 'user',
-  userDelete: 'user',
-  userChangePassword: 'user',
-  userGrantRole: 'user',
-  userRevokeRole: 'user',
-  roleAdd: 'user',
-  roleDelete: 'user',
-  roleGrantPermission: 'user',
-  roleRevokePermission: 'user',
-  alarm: 'admin',
-  beginSnapshot: 'admin',
-  defragment: 'admin',
-  moveLeader: 'admin',
-}
-
-/** The fields of a request that identify its subject in the audit log. */
-interface Described {
-  readonly name?: string
-  readonly user?: string
-  readonly role?: string
-  readonly action?: string
-  readonly alarm?: string
-  readonly targetID?: bigint
-  readonly key?: Uint8Array
-  readonly range_end?: Uint8Array
-  readonly perm?: Described & { readonly permType: string }
-}
 
 export function tokenOf(call: Call): string | undefined {
   return call.header('token') ?? call.header('authorization')?.replace(/^Bearer /, '')
@@ -233,17 +202,4 @@ function isDenial(error: unknown): boolean {
   return (
     error instanceof GrpcError && (error.status === status.permissionDenied || error.status === status.unauthenticated)
   )
-}
-
-function describe(operation: string, request: unknown): Pick<AuditEvent, 'protocol' | 'event' | 'action' | 'target'> {
-  const event = audited[operation] ?? 'login'
-  const action = operation === 'beginSnapshot' ? 'Snapshot' : operation.replace(/^./, (first) => first.toUpperCase())
-  if (event === 'login') return { protocol, event, action }
-  const { name, user, role, action: verb, alarm, targetID, perm } = request as Described
-  const range = perm ?? (request as Described)
-  const keys = [range.key, range.range_end].map((key) => key?.length && JSON.stringify(Buffer.from(key).toString()))
-  const target = [user, name, role, verb, alarm, targetID?.toString(16), perm?.permType, ...keys]
-    .filter(Boolean)
-    .join(' ')
-  return { protocol, event, action, ...(target !== '' && { target }) }
 }

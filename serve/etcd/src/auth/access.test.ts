@@ -201,7 +201,9 @@ test('logins, refusals, changes of users and administration are audited, without
       'login app Range denied',
       'admin app Snapshot denied',
       'login app Authenticate failed',
+      'user default UserAdd allowed new',
       'user default UserAdd ok new',
+      'user default UserGrantRole allowed new none',
       'user default UserGrantRole failed new none',
       'admin default Alarm ok DEACTIVATE NOSPACE',
       'admin default Defragment ok',
@@ -213,7 +215,7 @@ test('logins, refusals, changes of users and administration are audited, without
   assert.equal(logged[0], 'refused etcd Range from "app" at 127.0.0.1: no READ permission for "a\\nb"')
 })
 
-test('a server password does not restrict client certificates, unless they name a user', {
+test('once a login is required, a client certificate has the rights of its user, or none', {
   skip: missingOpenssl(),
 }, async (t) => {
   const authority = makeAuthority(temporaryFolder(t), 'ca')
@@ -228,7 +230,8 @@ test('a server password does not restrict client certificates, unless they name 
     users.setDefaultPassword('secret')
     users.set('app', appRules)
   })
-  await kube.call(rpc.put, { key: bytes('other') })
+  await assert.rejects(kube.call(rpc.range, { key }), denied)
+  await registry.update((users) => users.set('root', ['on', '>unused', '~*', '+@all']))
   await app.call(rpc.put, { key })
   await assert.rejects(app.call(rpc.put, { key: bytes('other') }), denied)
   await registry.update((users) => users.remove('app'))
@@ -236,14 +239,16 @@ test('a server password does not restrict client certificates, unless they name 
   await assert.rejects(app.call(rpc.range, { key }), denied)
   assert.match(logged.at(-1)!, /Range from "app" .*no enabled user has this name/)
 
-  const options = { no_password: true }
-  await kube.call(rpc.userAdd, { name: 'idle', options })
-  await kube.call(rpc.userDelete, { name: 'idle' })
-  await assert.rejects(idle.call(rpc.range, { key }), denied, 'deleted before its first call')
-  await kube.call(rpc.userAdd, { name: 'kube', options })
+  await root.call(rpc.userAdd, { name: 'kube', options: { no_password: true } })
   await assert.rejects(kube.call(rpc.range, { key }), denied, 'a user without roles')
-  await root.call(rpc.userAdd, { name: 'root', options })
-  await root.call(rpc.userGrantRole, { user: 'root', role: 'root' })
+  await root.call(rpc.userGrantRole, { user: 'kube', role: 'root' })
+  await kube.call(rpc.range, { key })
+
+  await registry.update((users) => users.set('idle', ['on', '>unused']))
+  await root.call(rpc.userGrantRole, { user: 'idle', role: 'root' })
+  await idle.call(rpc.range, { key })
+  for (const rule of ['off', 'on']) await registry.update((users) => users.set('idle', [rule]))
+  await assert.rejects(idle.call(rpc.range, { key }), denied, 'its roles ended with it')
 
   await assert.rejects(new GrpcClient(url, { ca }).call(rpc.put, { key }))
   while (!/TLS handshake/.test(logged.at(-1)!)) await root.call(rpc.status, {})

@@ -28,6 +28,8 @@ export interface Credentials {
 
 interface Account extends Credentials {
   roles: string[]
+  /** Of a server user: its `since` when it got these roles, which end with that user. Absent for 0. */
+  readonly since?: number
 }
 
 /** A role's permission on a key range. The keys are stored as latin1 strings. */
@@ -43,11 +45,6 @@ export interface StoredAccounts {
   readonly revision: number
   readonly users: readonly (readonly [name: string, Account])[]
   readonly roles: readonly (readonly [name: string, Permission[]])[]
-  /**
-   * Certificate common names that have matched a user. A client with such a certificate gets only that user's rights,
-   * and none once the user is deleted. See `limitsCertificate`.
-   */
-  readonly certificateUsers?: readonly string[]
 }
 
 export const noAccounts: StoredAccounts = { isEnabled: false, revision: 1, users: [], roles: [] }
@@ -57,7 +54,6 @@ interface Document {
   revision: number
   readonly users: Map<string, Account>
   readonly roles: Map<string, Permission[]>
-  readonly certificateUsers: string[]
 }
 
 export class Accounts {
@@ -69,8 +65,8 @@ export class Accounts {
     this.#state = state
     this.#serverUsers = serverUsers
     const stored = readDocument<StoredAccounts>(state.owner, 'auth', state.at) ?? noAccounts
-    const certificateUsers = [...(stored.certificateUsers ?? [])]
-    this.#document = { ...stored, users: new Map(stored.users), roles: new Map(stored.roles), certificateUsers }
+    const { isEnabled, revision } = stored
+    this.#document = { isEnabled, revision, users: new Map(stored.users), roles: new Map(stored.roles) }
   }
 
   get stored(): StoredAccounts {
@@ -100,10 +96,13 @@ export class Accounts {
 
   /**
    * Finds an enabled user of the server's ACL, unless the name has its own etcd password. Ignores `nopass` users,
-   * because they would let anyone log in after AuthEnable.
+   * because they would let anyone log in after AuthEnable. Ignores all users while the default user is open, because
+   * anyone can then create one.
    */
   serverUser(name: string): User | undefined {
-    const user = this.passwordOf(name) === undefined ? this.#serverUsers.get(textOf(Buffer.from(name))) : undefined
+    const { isEnabled, isOpen } = this.#serverUsers.default
+    if ((isEnabled && isOpen) || this.passwordOf(name) !== undefined) return undefined
+    const user = this.#serverUsers.get(textOf(Buffer.from(name)))
     return user?.isEnabled && !user.isOpen ? user : undefined
   }
 
@@ -111,24 +110,10 @@ export class Accounts {
     return this.passwordOf(name) !== undefined || this.serverUser(name) !== undefined
   }
 
-  /**
-   * Whether a client certificate with this common name is limited to the rights of the user of that name, while etcd
-   * authentication is disabled. Once limited, a name stays limited. Otherwise, deleting the user would give the
-   * certificate full access.
-   */
-  limitsCertificate(name: string): boolean {
-    const { certificateUsers, users } = this.#document
-    if (certificateUsers.includes(name)) return true
-    // Do not limit root until it has a role, or it could not grant itself one.
-    const hasAccount = name === root ? users.get(name)?.roles.length : users.has(name)
-    if (!hasAccount && this.#serverUsers.get(textOf(Buffer.from(name))) === undefined) return false
-    this.#state.writeIfPossible(() => this.#update((draft) => draft.certificateUsers.push(name)))
-    return true
-  }
-
   rolesOf(name: string): string[] {
     if (!this.hasUser(name)) throw failures.userNotFound()
-    return this.#document.users.get(name)?.roles ?? []
+    const account = this.#document.users.get(name)
+    return account !== undefined && (account.since ?? 0) === (this.serverUser(name)?.since ?? 0) ? account.roles : []
   }
 
   permissionsOf(role: string): { permType: Grant['type']; key: Uint8Array; range_end: Uint8Array }[] {
@@ -154,10 +139,7 @@ export class Accounts {
   deleteUser(name: string): void {
     if (this.isEnabled && name === root) throw failures.invalidAuthManagement()
     this.#assertOwnUser(name)
-    this.#update(({ users, certificateUsers, isEnabled }) => {
-      users.delete(name)
-      if (!isEnabled && !certificateUsers.includes(name)) certificateUsers.push(name)
-    })
+    this.#update(({ users }) => users.delete(name))
   }
 
   changePassword(name: string, credentials: Credentials): void {
@@ -168,14 +150,14 @@ export class Accounts {
   grantRole(name: string, role: string): void {
     const roles = [...new Set([...this.rolesOf(name), role])].sort()
     if (role !== root) this.#role(role)
-    this.#update(({ users }) => users.set(name, { ...users.get(name), roles }))
+    this.#setRoles(name, roles)
   }
 
   revokeRole(name: string, role: string): void {
     if (this.isEnabled && name === root && role === root) throw failures.invalidAuthManagement()
     if (!this.rolesOf(name).includes(role)) throw failures.roleNotGranted()
     const roles = this.rolesOf(name).filter((held) => held !== role)
-    this.#update(({ users }) => users.set(name, { ...users.get(name), roles }))
+    this.#setRoles(name, roles)
   }
 
   addRole(role: string): void {
@@ -205,6 +187,12 @@ export class Accounts {
     const permissions = this.#permissionsExcept(role, { key: keyText(key), rangeEnd: keyText(range_end) })
     if (permissions.length === this.#role(role).length) throw failures.permissionNotGranted()
     this.#update(({ roles }) => roles.set(role, permissions))
+  }
+
+  #setRoles(name: string, roles: string[]): void {
+    const user = this.serverUser(name)
+    const others = user === undefined ? this.#document.users.get(name) : user.since !== 0 && { since: user.since }
+    this.#update(({ users }) => users.set(name, { ...others, roles }))
   }
 
   #permissionsExcept(role: string, range: Omit<Permission, 'type'>): Permission[] {

@@ -32,8 +32,6 @@ export function isLoopback({ address }: Peer): boolean {
 
 export class Authenticator {
   readonly tokens: Tokens
-  /** Called for each request whose certificate gets all rights because it names no user. */
-  onUnlimited: (name: string) => void = () => {}
   readonly #state: State
   readonly #accounts: Accounts
   readonly #registry: AccessRegistry
@@ -58,6 +56,7 @@ export class Authenticator {
    * on failed logins, and so that scrypt does not occupy the threads needed for disk I/O.
    */
   async login(request: RequestOf<'authenticate'>, { address }: Peer): Promise<string> {
+    if (this.#registry.users.isIncomplete) throw failures.noLeader()
     if (!this.isRequired) throw failures.authNotEnabled()
     if (request.name.length > nameLengthMax) throw new Refusal(failures.authFailed(), '', 'the name is too long')
     if (this.#loginsWaiting >= loginsWaitingMax) throw failures.tooManyRequests()
@@ -67,6 +66,7 @@ export class Authenticator {
 
   /** Identifies the caller and returns its rights. Throws a `Refusal` if the caller cannot be authenticated. */
   rightsOf({ peer, token, startedAt }: Caller): Rights {
+    if (this.#registry.users.isIncomplete) throw failures.noLeader()
     const name = peer.certificateName
     if (!this.isRequired) {
       if (name !== undefined || isLoopback(peer)) return Rights.unrestricted
@@ -75,17 +75,7 @@ export class Authenticator {
     }
     if (token) return this.#rightsOfUser(this.tokens.verify(token, startedAt))
     if (name === undefined) throw new Refusal(failures.userEmpty(), '', 'no token and no client certificate')
-    if (!this.isUnlimited(name)) return this.#rightsOfUser(name)
-    this.onUnlimited(name)
-    return new Rights(name, true, [])
-  }
-
-  /**
-   * With etcd authentication off, a client certificate has full access unless its name belongs to a user. Credentials
-   * are required then only because the server has a password, which is meant for Redis and HTTP clients.
-   */
-  isUnlimited(certificateName: string): boolean {
-    return this.isRequired && !this.#accounts.isEnabled && !this.#accounts.limitsCertificate(certificateName)
+    return this.#rightsOfUser(name)
   }
 
   #rightsOfUser(name: string): Rights {

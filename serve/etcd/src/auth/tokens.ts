@@ -1,6 +1,6 @@
 /**
  * Login tokens. A token is `name.expiry.signature`. The signature uses the shard's secret and covers the user's password
- * hashes, so a token survives restarts and leader changes, but not a change of password.
+ * hashes, so a token survives restarts and leader changes, but not a change of password or the end of its user.
  *
  * As in etcd, using a token extends its life. Clients keep sending the original token, so the extended expiry is stored
  * in a record on the shard. That record is written at most twice per token lifetime.
@@ -76,7 +76,8 @@ export class Tokens {
 
   #sign(name: string, expiresAt: number): string {
     const claims = `${Buffer.from(name).toString('base64url')}.${expiresAt}`
-    const hashes = this.#accounts.passwordOf(name) ?? this.#accounts.serverUser(name)?.hashes
+    const user = this.#accounts.serverUser(name)
+    const hashes = this.#accounts.passwordOf(name) ?? (user?.since ? `${user.hashes}.${user.since}` : user?.hashes)
     const hmac = createHmac('sha256', this.#state.metadata.tokenSecret)
     return `${claims}.${hmac.update(`${claims}.${hashes}`).digest('base64url')}`
   }

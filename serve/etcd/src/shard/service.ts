@@ -6,13 +6,14 @@
  * that the operation saw has committed. Other calls run on any replica, read its committed state, and need no majority.
  */
 
-import type { AccessRegistry } from '@orbitkv/access'
-import { GrpcError } from '@orbitkv/grpc'
+import { type AccessRegistry, type AuditLog, accessErrors } from '@orbitkv/access'
+import { GrpcError, status, toGrpcError } from '@orbitkv/grpc'
 import type { Family } from '@orbitkv/metrics'
 import { etcdShard } from '@orbitkv/routing'
 import { type RandomUint32, realRandomUint32 } from '@orbitkv/runtime'
 import { runInBackground, type Service, type ServiceDefinition, type Shard } from '@orbitkv/shard'
 import { Accounts } from '../auth/accounts.ts'
+import { changesUsers, describe, isGrant } from '../auth/audited.ts'
 import { Authenticator, type Caller } from '../auth/authenticator.ts'
 import { authOperations } from '../auth/operations.ts'
 import { Refusal, Rights } from '../auth/rights.ts'
@@ -42,7 +43,7 @@ export interface ShardRequest {
 
 /**
  * The shard's reply. A GrpcError is returned as data in `failure`, because the router would keep only the message of a
- * thrown one. `user` is the caller's name, and `reason` says why the caller was refused. A node of cluster version 1 sends neither.
+ * thrown one. `user` is the caller's name, and `reason` says why the caller was refused.
  */
 export type ShardReply = { readonly user?: string | undefined } & (
   | { readonly header: ResponseHeader }
@@ -55,11 +56,6 @@ export interface EtcdServiceOptions {
   readonly random?: RandomUint32
   /** Returns the size to which the store can grow, given its current size. Used only for metrics. */
   readonly quotaBytes?: (usedBytes: number) => number
-  /**
-   * Called for each request whose certificate has all rights despite the server's password. `stillHolds` says later whether
-   * that is still so, and may throw as a read of the store does.
-   */
-  readonly onUnlimitedCertificate?: (name: string, stillHolds: () => boolean) => void
 }
 
 /** The state and operations that one call uses. */
@@ -67,6 +63,8 @@ interface Scope {
   readonly state: State
   readonly authenticator: Authenticator
   readonly operations: Partial<Operations>
+  /** Undefined where nothing is written. */
+  readonly audit?: AuditLog
 }
 
 export function etcdService(options: EtcdServiceOptions): ServiceDefinition {
@@ -86,7 +84,7 @@ function lead(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest> 
   const maintenance = new Maintenance(shard, state)
   const metrics = new StoreMetrics(shard, options.quotaBytes)
   const accounts = new Accounts(state, registry.users)
-  const authenticator = authenticatorOf(shard, options, state, accounts)
+  const authenticator = new Authenticator(state, accounts, registry, shard)
   let userChanges = 0
   const unsubscribe = registry.users.subscribe(() => userChanges++)
   const accessVersion = (): string => `${shard.epoch}.${accounts.revision}.${userChanges}`
@@ -100,7 +98,7 @@ function lead(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest> 
     ...dataOperations({ ...partsOf(state), accounts, leases, events, compaction }),
     ...authOperations(accounts, authenticator, random, shard.signal),
   }
-  const latest: Scope = { state, authenticator, operations }
+  const latest: Scope = { state, authenticator, operations, audit: registry.audit }
   const committedState = state.committed()
   const committed: Scope = { state: committedState, authenticator, operations: readOperations(partsOf(committedState)) }
   const documents = new CommitTracker(shard)
@@ -164,18 +162,6 @@ function follow(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest
   return { isRestartable, call: (request) => run(shard, request, () => replicaScope(shard, options, metrics)) }
 }
 
-function authenticatorOf(shard: Shard, options: EtcdServiceOptions, state: State, accounts?: Accounts): Authenticator {
-  const { registry, onUnlimitedCertificate } = options
-  const authenticator = new Authenticator(state, accounts ?? new Accounts(state, registry.users), registry, shard)
-  const stillHolds = (name: string): boolean => {
-    if (shard.signal.aborted) return false
-    const committed = State.ofReplica(shard.store)
-    return committed === undefined || authenticatorOf(shard, options, committed).isUnlimited(name)
-  }
-  authenticator.onUnlimited = (name) => onUnlimitedCertificate?.(name, () => stillHolds(name))
-  return authenticator
-}
-
 /**
  * Builds the scope for a read of a replica's committed state. It is rebuilt for each call, because a follower is not
  * notified when the users or the metadata change.
@@ -187,7 +173,7 @@ function replicaScope(shard: Shard, options: EtcdServiceOptions, metrics: StoreM
   const maintenance = own ?? new Maintenance(shard, state)
   return {
     state,
-    authenticator: authenticatorOf(shard, options, state),
+    authenticator: new Authenticator(state, new Accounts(state, options.registry.users), options.registry, shard),
     operations: {
       ...readOperations({ state, pages, maintenance, accessVersion: () => 'unknown' }),
       metrics: () => ({ families: metrics.families(state) }),
@@ -207,7 +193,7 @@ function run(
     return error instanceof Refusal ? { failure, user: error.user, reason: error.reason } : { failure, user }
   }
   try {
-    const { state, authenticator, operations } = scopeOf()
+    const { state, authenticator, operations, audit } = scopeOf()
     const rights = caller === 'server' ? Rights.unrestricted : authenticator.rightsOf(caller)
     user = rights.name
     const succeed = (body: unknown = {}): ShardReply => {
@@ -217,7 +203,19 @@ function run(
       reply.user = rights.name
       return reply
     }
-    const body = operations[operation]!(request as never, rights)
+    const operate = (): unknown => operations[operation]!(request as never, rights)
+    // The listener records the result, but it learns none if the call times out or its node stops.
+    const isAudited = audit?.write !== undefined && caller !== 'server' && rights.isAdmin && changesUsers(operation)
+    if (isAudited) {
+      const by = { user, address: caller.peer.address }
+      audit.record({ ...describe(operation, request), ...by, outcome: 'allowed' }, shard.clock.now())
+    }
+    const onceOnRecord = (isOnRecord: boolean): unknown => {
+      if (!isOnRecord) throw toGrpcError(accessErrors.not_audited(), status.unavailable)
+      shard.signal.throwIfAborted()
+      return operate()
+    }
+    const body = isAudited && isGrant(operation) ? audit.sync().then(onceOnRecord) : operate()
     // No await here: the header must carry the revision that the operation saw.
     return body instanceof Promise ? body.then(succeed, fail) : succeed(body)
   } catch (error) {

@@ -111,7 +111,15 @@ describe('with a password', () => {
     assert.ok(!JSON.stringify([setup.log, await admin.call('ACL', 'LOG')]).includes('guess'))
   })
 
-  test('CONFIG changes the password without revealing it', async () => {
+  test('CONFIG cannot change the password of the configuration', async () => {
+    assert.match(await admin.call('CONFIG', 'SET', 'requirepass', 'other'), /^-ERR .*declared by redis\.requirepass/)
+  })
+})
+
+describe('a stored password', () => {
+  test('CONFIG changes it without revealing it', async () => {
+    await start()
+    assert.equal(await admin.call('CONFIG', 'SET', 'requirepass', 'sesame'), '+OK\r\n')
     assert.equal(await admin.call('CONFIG', 'GET', 'requirepass'), '*2\r\n$11\r\nrequirepass\r\n$3\r\n***\r\n')
     assert.equal(await admin.call('CONFIG', 'SET', 'requirepass', 'other'), '+OK\r\n')
     const client = await setup.connect()
@@ -232,7 +240,7 @@ describe('users', () => {
     assert.match(await admin.call('ACL', 'CAT', 'hash'), /hget/)
     assert.match(await admin.call('ACL', 'GENPASS'), /^\$64\r\n[0-9a-f]{64}\r\n$/)
     assert.match(await admin.call('ACL', 'GENPASS', 5), /^\$2\r\n/)
-    assert.match(await admin.call('ACL', 'SAVE'), /^-ERR This Redis instance is not configured to use an ACL file/)
+    assert.match(await admin.call('ACL', 'LOAD'), /^-ERR This Redis instance is not configured to use an ACL file/)
     assert.match(
       await admin.call('ACL', 'SETUSER', 'ada', '+nonsense'),
       /^-ERR Error in ACL SETUSER modifier '\+nonsense': Unknown command or category name in ACL\r\n/,
@@ -283,28 +291,27 @@ describe('the ACL file', () => {
     read(): string {
       return this.text
     }
-    write(text: string): void {
-      this.text = text
-    }
   }
 
-  test('is read at startup, written by SAVE, and reloaded atomically by LOAD', async () => {
+  test('owns its users, is never written, and is reloaded atomically by LOAD', async () => {
     const file = new MemoryFile('user default on >root ~* &* +@all\nuser ada on >secret ~a +get\n')
     await start({ file })
     assert.equal(await admin.call('PING'), noAuth)
     assert.equal(await admin.call('AUTH', 'root'), '+OK\r\n')
     assert.equal(await admin.call('ACL', 'SETUSER', 'eve', 'on', '>e\xff'), '+OK\r\n')
     assert.equal(await admin.call('ACL', 'SAVE'), '+OK\r\n')
-    assert.match(file.text, /^user ada .*\nuser default .*\nuser eve on #[0-9a-f]{64} resetchannels -@all\n$/)
-    assert.ok(!file.text.includes('secret'))
+    assert.doesNotMatch(file.text, /eve/)
+    assert.match(await admin.call('ACL', 'DELUSER', 'eve', 'ada'), /^-ERR the user 'ada' is declared by the ACL file/)
     file.text += 'user ada on\n'
-    assert.match(await admin.call('ACL', 'LOAD'), /^-ERR line 4: Duplicate user 'ada' found\./)
+    assert.match(await admin.call('ACL', 'LOAD'), /^-ERR line 3: Duplicate user 'ada' found\./)
     const eve = await setup.connect()
     assert.equal(await eve.call('AUTH', 'eve', 'e\xff'), '+OK\r\n')
+    const ada = await setup.connect()
+    assert.equal(await ada.call('AUTH', 'ada', 'secret'), '+OK\r\n')
     file.text = 'user default on >root ~* &* +@all\n'
     assert.equal(await admin.call('ACL', 'LOAD'), '+OK\r\n')
-    assert.equal(eve.isClosed, true)
-    assert.equal(await admin.call('ACL', 'USERS'), '*1\r\n$7\r\ndefault\r\n')
+    assert.deepEqual([ada.isClosed, eve.isClosed], [true, false])
+    assert.equal(await admin.call('ACL', 'USERS'), '*2\r\n$7\r\ndefault\r\n$3\r\neve\r\n')
   })
 })
 

@@ -10,6 +10,7 @@ import type { AuditSubject, UserChange, UsersFile } from '@orbitkv/access'
 import {
   type AccessLimits,
   type AccessRegistry,
+  accessErrors,
   Catalogue,
   type CatalogueEntry,
   type Denial,
@@ -52,7 +53,9 @@ export interface AccessOptions {
 /** User names and objects in ACL LOG are truncated to this length, because clients choose them. */
 const shownCharsMax = 128
 
-/** The permission to call actors, which is not a Redis command. At cluster version 1, the `eval` permission covered it. */
+const loading = `LOADING ${accessErrors.users_unknown().message}`
+
+/** The permission to call actors, which is not a Redis command. The `eval` permission covers it. */
 const actorRight: CatalogueEntry = {
   name: 'orbit.actor',
   classes: ['scripting', 'slow'],
@@ -106,6 +109,8 @@ export class Access {
   readonly #clock: Clock
   readonly #log: Log
   readonly #uses = new Uses()
+  /** The sessions that began while it was unknown whether the default user needs a password. */
+  readonly #early = new WeakSet<Session>()
 
   constructor({ registry, commands, clock, log }: AccessOptions) {
     for (const command of commands) command.right = registry.users.catalogue.numberOf(command.fullName) ?? -1
@@ -131,7 +136,9 @@ export class Access {
   }
 
   /** The user of a new or reset connection. If the default user is at its limit, an administrator can still log in. */
-  firstUserOf({ entry }: Session): User {
+  firstUserOf(session: Session): User {
+    const { entry } = session
+    if (this.users.isIncomplete) this.#early.add(session)
     entry?.logIn(undefined)
     const isAdmitted = this.isOpenToAll && entry?.logIn(this.users.default.name) === undefined
     return isAdmitted ? this.users.default : unauthenticatedUser
@@ -139,6 +146,7 @@ export class Access {
 
   /** Authenticates a session. Returns the error reply on failure. */
   logIn(session: Session, name: string, password: Uint8Array, command: 'AUTH' | 'HELLO'): string | undefined {
+    if (this.users.isPending(name)) return loading
     const nowMs = this.#clock.now()
     const address = session.remote.host
     const waitMs = this.#guard.waitMs(address, name, nowMs)
@@ -196,8 +204,10 @@ export class Access {
   /** Returns undefined if the session may run the command now, otherwise the error reply. */
   refusal(command: Command, call: Call): string | undefined {
     const { session } = call
+    if (session.user === unauthenticatedUser && this.#early.delete(session)) session.user = this.firstUserOf(session)
     const { user } = session
-    if (user === unauthenticatedUser && !command.flags.includes('no_auth')) return notLoggedIn
+    if (user === unauthenticatedUser && !command.flags.includes('no_auth'))
+      return this.users.isPending(this.users.default.name) ? loading : notLoggedIn
     if (user !== unauthenticatedUser && !user.allowsAlways(command.right)) {
       const denial = this.#denial(command, call, session.transaction === undefined ? 'toplevel' : 'multi')
       if (denial !== undefined) return denialText(denial, command)

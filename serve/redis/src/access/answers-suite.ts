@@ -17,7 +17,7 @@ export const accessAnswers: readonly (readonly [command: string, answer: Answer]
   ['ACL LOG', '*0\r\n'],
   ['ACL LOG RESET', '+OK\r\n'],
   ['ACL LOAD', /^-ERR This Redis instance is not configured to use an ACL file/],
-  ['ACL SAVE', /^-ERR This Redis instance is not configured to use an ACL file/],
+  ['ACL SAVE', '+OK\r\n'],
   ['ACL DELUSER ada nobody', ':1\r\n'],
   ['ACL HELP', /ACL <subcommand>/],
 ]

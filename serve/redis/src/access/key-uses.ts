@@ -89,8 +89,17 @@ export function usesOf(command: Command, args: Arguments, offset = 0, uses: Uses
   for (const spec of command.keys ?? noKeys) {
     if (!spec.flags.includes('not_key')) uses.addKeys(command, spec)
   }
+  if (onAllKeys.has(command.name)) uses.touchesUnknownKeys = true
   addChannels(uses, command, args, offset, count)
   return uses
+}
+
+/** These name no key, but delete, move or show any. KEYS and SCAN instead leave out the keys of others. */
+const onAllKeys: ReadonlySet<string> = new Set(['flushall', 'flushdb', 'swapdb', 'randomkey'])
+
+/** Whether the shard that runs the command must know its user, to leave out the keys of others. */
+export function listsKeys({ fullName }: Command): boolean {
+  return fullName === 'keys' || fullName === 'scan' || fullName === 'cluster|getkeysinslot'
 }
 
 const noKeys: readonly KeySpec[] = []

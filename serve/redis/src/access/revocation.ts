@@ -13,7 +13,7 @@ export interface OpenConnections {
 }
 
 /**
- * Closes the connections of deleted users, and of subscribers whose user was disabled or lost a needed command, channel or
+ * Closes the connections of deleted and disabled users, and of subscribers whose user lost a needed command, channel or
  * key. A client blocked locally is checked again when it is served (executor.ts). A client blocked on another worker is
  * unblocked.
  */
@@ -29,8 +29,7 @@ export function closeOnChange(users: Users, { sessions, hasRevokedStream, endWai
   users.onChange = (user) => {
     for (const session of [...sessions()]) {
       if (session.user !== user) continue
-      if (!mayStaySubscribed(users, user, session) || hasRevokedStream(session)) close(session)
-      else if (session.isBlocked && !user.isEnabled) close(session)
+      if (!user.isEnabled || !mayStaySubscribed(users, user, session) || hasRevokedStream(session)) close(session)
       else if (session.isBlocked && !user.allowsAll) endWait(session)
     }
   }
@@ -38,7 +37,6 @@ export function closeOnChange(users: Users, { sessions, hasRevokedStream, endWai
 
 function mayStaySubscribed({ catalogue }: Users, user: User, { subscriptions }: Session): boolean {
   if (subscriptions === undefined) return true
-  if (!user.isEnabled) return false
   const allows = (commandName: string, names: Iterable<string>): boolean => {
     const command = catalogue.numberOf(commandName) ?? -1
     const use = { command, firstArgument: () => undefined, keys: [], keyCount: 0, touchesUnknownKeys: false }

@@ -1,17 +1,14 @@
 /** ACL: manages users and their permissions, and shows the denial log. */
 
-import type { UsersFile } from '@orbitkv/access'
 import { bytesOf, commandClasses, type Denial, textOf, type User } from '@orbitkv/access'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import type { Call, CommandSpec } from '../core/command.ts'
 import { helpCommand } from '../core/help.ts'
 import { numberAt } from '../core/read-arguments.ts'
-import type { AccessControl } from '../core/services.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import type { Reply } from '../protocol/reply.ts'
-import { changeUsers } from './change-users.ts'
-import { answerLater } from './later.ts'
+import { changeUsers, reloadUsers } from './change-users.ts'
 import { type CommandTable, commandAt } from './table.ts'
 
 const anybody = { group: 'server', categories: [], flags: ['noscript', 'loading', 'stale'] } as const
@@ -94,7 +91,8 @@ export function aclCommands(table: () => CommandTable): readonly CommandSpec[] {
       complexity: 'O(N) for N users',
       summary: 'Reloads users from the ACL file.',
       syntax: '',
-      difference: 'Closes only the connections of removed users.',
+      difference:
+        'Keeps the users that commands have created, and closes only the connections of removed and disabled users.',
       run: load,
     },
     {
@@ -113,9 +111,10 @@ export function aclCommands(table: () => CommandTable): readonly CommandSpec[] {
       arity: 2,
       since: '6.0.0',
       complexity: 'O(N) for N users',
-      summary: 'Writes all users to the users file.',
+      summary: 'Does nothing, since every change of a user is stored at once.',
       syntax: '',
-      run: save,
+      difference: 'Never writes the ACL file.',
+      run: ({ reply }) => reply.ok(),
     },
     {
       ...admins,
@@ -125,7 +124,8 @@ export function aclCommands(table: () => CommandTable): readonly CommandSpec[] {
       complexity: 'O(N) for N rules',
       summary: 'Creates or changes a user.',
       syntax: 'username [rule [rule ...]]',
-      difference: 'Rules are shown in the order given, without redundant ones. Payloads are always sanitized.',
+      difference:
+        'Rules are shown in the order given, without redundant ones. Payloads are always sanitized. The change is stored, and `off` closes connections. Refused for a user of the configuration.',
       secretsFrom: 3,
       run: setUser,
     },
@@ -276,36 +276,8 @@ function setUser(call: Call): void {
 }
 
 function load(call: Call): void {
-  const file = fileOf(call.server.access)
-  changeUsers(call, (users) => users.load(file.read(), file.path))
-}
-
-function save(call: Call): void {
-  const { access } = call.server
-  const file = fileOf(access)
-  const text = `${access.users.lines.join('\n')}\n`
-  const problemOf = (error: unknown): string =>
-    `ERR There was an error trying to save the ACLs to ${file.path}: ${(error as Error).message}`
-  // A save must work without the coordinator, so the reply does not wait for it.
-  const record = (): undefined => void access.registry.shared?.saves?.record(file.path, text)
-  // A transaction cannot wait.
-  if (file.writeAsync !== undefined && !call.isInTransaction) {
-    const answer = answerLater(call, 'ERR the ACL file has not been saved yet')
-    void file.writeAsync(text).then(record, problemOf).then(answer)
-    return
-  }
-  try {
-    file.write(text)
-  } catch (error) {
-    throw new CommandError(problemOf(error))
-  }
-  record()
-  call.reply.ok()
-}
-
-function fileOf({ file }: AccessControl): UsersFile {
-  if (file === undefined) throw new CommandError(noFile)
-  return file
+  if (call.server.access.file === undefined) throw new CommandError(noFile)
+  reloadUsers(call)
 }
 
 /** The count argument of ACL LOG. Returns the default if it is absent or RESET. */

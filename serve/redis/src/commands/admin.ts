@@ -146,9 +146,11 @@ function configSet(call: Call): void {
     if (typeof change === 'string') throw new CommandError(failed + change)
     changes.set(name, change)
   }
-  // `requirepass` sets the default user's password. If the users are shared with other workers, it must be applied
-  // through `changeUsers`, unlike the other settings.
-  const password = server.access.registry.shared === undefined ? undefined : together.get('requirepass')
+  // `requirepass` sets the default user's password, which is stored, unlike the other settings.
+  const { registry } = server.access
+  if (together.has('requirepass') && registry.declared.has('default'))
+    throw new CommandError(`ERR ${registry.refusalFor('default').message}`)
+  const password = registry.shared === undefined ? undefined : together.get('requirepass')
   if (password !== undefined) changes.delete('requirepass')
   for (const change of changes.values()) change()
   if (password === undefined) reply.ok()

@@ -1,48 +1,52 @@
-/**
- * Applies a command's changes to the ACL users. If the users are shared with other workers, the reply waits until the
- * change is stored.
- */
+/** Applies a command's changes to the ACL users. The reply waits until the change is stored. */
 
-import { rulesByUser, type UserChange, type Users, userChanges } from '@orbitkv/access'
+import type { Update, Users } from '@orbitkv/access'
 import type { Call } from '../core/command.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { answerLater } from './later.ts'
 
 /**
- * Applies `change` to the users, and replies with the number that it returns, or with OK. `change` may run later, so it
+ * Applies `change` to the stored users, and replies with the number that it returns, or with OK. `change` may run later, so it
  * must not use `call`.
  */
 export function changeUsers(call: Call, change: (users: Users) => unknown): void {
-  const { reply, server, session } = call
-  const { registry } = server.access
-  let changes: readonly UserChange[] = []
-  const apply = (users: Users): unknown => {
-    const before = rulesByUser(users)
-    const result = change(users)
-    changes = userChanges(before, rulesByUser(users))
-    return result
-  }
-  const confirm = (result: unknown): number | undefined => {
+  const { registry } = call.server.access
+  if (registry.shared === undefined) replyNow(call, () => registry.updateHere(change))
+  else replyOnceDone(call, () => registry.update(change))
+}
+
+/** Reads this node's ACL file again. */
+export function reloadUsers(call: Call): void {
+  const { registry } = call.server.access
+  const { shared, file } = registry
+  if (shared === undefined) replyNow(call, () => ({ result: undefined, changes: registry.declare(file!.read()) }))
+  else replyOnceDone(call, async () => ({ result: undefined, changes: await shared.reload() }))
+}
+
+function replyOnceDone(call: Call, run: () => Promise<Update<unknown>>): void {
+  const { server, session } = call
+  const answer = answerLater(call, 'ERR the ACL change has not been confirmed yet')
+  session.isChangingUsers = true
+  const confirm = ({ result, changes }: Update<unknown>): number | undefined => {
     server.access.auditUsers(session, changes)
     return typeof result === 'number' ? result : undefined
   }
-  if (registry.shared !== undefined) {
-    const answer = answerLater(call, 'ERR the ACL change has not been confirmed yet')
-    session.isChangingUsers = true
-    void registry.update(apply).then(confirm, errorText).then(answer)
-    return
-  }
-  let result: number | undefined
+  void run().then(confirm, errorText).then(answer)
+}
+
+function replyNow({ reply, server, session }: Call, run: () => Update<unknown>): void {
+  let update: Update<unknown>
   session.isChangingUsers = true
   try {
-    result = confirm(apply(registry.users))
+    update = run()
   } catch (error) {
     throw new CommandError(errorText(error))
   } finally {
     session.isChangingUsers = false
   }
-  if (result === undefined) reply.ok()
-  else reply.integer(result)
+  server.access.auditUsers(session, update.changes)
+  if (typeof update.result === 'number') reply.integer(update.result)
+  else reply.ok()
 }
 
 function errorText(error: unknown): string {

@@ -96,7 +96,8 @@ export const keyCommands: readonly CommandSpec[] = [
     complexity: "O(N) for N keys with the pattern's literal prefix",
     summary: 'Returns all keys that match a pattern. Prefer SCAN on a large store.',
     syntax: 'pattern',
-    difference: 'Keys are returned in byte order, and only those with the literal prefix of the pattern are scanned.',
+    difference:
+      'Keys are returned in byte order, and only those with the literal prefix of the pattern are scanned. A user with key patterns gets only its own keys.',
     run: sliced(listKeys),
   },
   {
@@ -110,7 +111,7 @@ export const keyCommands: readonly CommandSpec[] = [
     summary: 'Iterates over keys. Start with cursor 0, and pass each returned cursor until it is 0 again.',
     syntax: 'cursor [MATCH pattern] [COUNT count] [TYPE type]',
     difference:
-      'Keys are returned in byte order, each once. A cursor is valid until the server stops and while it is among the newest (16 MiB of them are kept); in a cluster, it also outlasts a planned handover, but not a failover. Any other cursor restarts the scan, so keys may repeat but none is missed.',
+      'Keys are returned in byte order, each once. A cursor is valid until the server stops and while it is among the newest (16 MiB of them are kept); in a cluster, it also outlasts a planned handover, but not a failover. Any other cursor restarts the scan, so keys may repeat but none is missed. A user with key patterns gets only its own keys.',
     run: scan,
   },
   {
@@ -208,11 +209,12 @@ function* listKeys(call: Call, pace: Pace): Steps {
 
 /** Adds a key to the list for the reply. Throws if the list exceeds the reply size limit. */
 function collectKey(
-  { scratch, limits, server }: Call,
+  { scratch, limits, server, session }: Call,
   { bytes, keyStart, keyBytes }: RecordView,
   wayOut: string,
 ): void {
   if (isLeftOver(server.shard, bytes, keyStart, keyStart + keyBytes)) return
+  if (!session.user.isFree && !session.user.mayKnowKey(bytes, keyStart, keyStart + keyBytes)) return
   scratch.keys.add(bytes, keyStart, keyStart + keyBytes)
   if (scratch.keys.bytesUsed > limits.outputBytesMax) {
     throw new CommandError(`ERR the matching keys exceed the reply limit (outputBytesMax); ${wayOut}`)

@@ -145,8 +145,9 @@ export class Blocking {
     return true
   }
 
+  /** A change of users does not depend on this shard, so it goes on waiting for its own outcome. */
   endAll(how: End): void {
-    for (const session of [...this.#bySession.keys()]) this.end(session, how)
+    for (const session of [...this.#bySession.keys()]) if (!session.isChangingUsers) this.end(session, how)
   }
 
   /** Drops the wait of a closed connection. */

@@ -114,6 +114,8 @@ export class Exchange implements BlockingHost {
   }
 
   end(wait: Wait, how: End, waitedMs: number): void {
+    // A wait that has outlasted its shard is not forgotten when its connection closes.
+    if ((wait.session as Client).isClosed) return
     const { call, reply } = this.#host
     this.#host.openTurn()
     this.#encodeFor(wait.session as Client, () => {

@@ -101,7 +101,8 @@ function accessSettings({ access }: ServerView): Record<string, Setting> {
   return {
     requirepass: {
       get: () => (access.isOpenToAll ? '' : maskedPassword),
-      change: (text) => () => users.setDefaultPassword(textOf(Buffer.from(text))),
+      change: (text) => () =>
+        access.registry.updateHere((draft) => draft.setDefaultPassword(textOf(Buffer.from(text)))),
     },
     aclfile: { get: () => access.file?.path ?? '' },
     'acllog-max-len': {

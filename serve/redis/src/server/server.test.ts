@@ -406,11 +406,14 @@ describe('the listening address', () => {
 
   test('remote clients may connect only while a password is set', async () => {
     const strangers: string[] = []
-    await withServer({ host: '0.0.0.0', access: { password: 'sesame' } }, async ({ connect, pass }) => {
+    let login = '>sesame'
+    const file = { path: 'users.acl', read: () => `user default on ${login} ~* +@all` }
+    await withServer({ host: '0.0.0.0', access: { file } }, async ({ connect, pass }) => {
       const far = await connect('far')
       assert.match(await far.call('PING'), /^-NOAUTH/)
       assert.equal(await far.call('AUTH', 'sesame'), '+OK\r\n')
-      assert.equal(await far.call('CONFIG', 'SET', 'requirepass', ''), '+OK\r\n')
+      login = 'nopass'
+      assert.equal(await far.call('ACL', 'LOAD'), '+OK\r\n')
       const stranger = await connect('stranger')
       await pass(100)
       strangers.push(stranger.received)

@@ -7,7 +7,7 @@
  */
 
 import { parseArgs } from 'node:util'
-import { assert, nearest, parseBytes, parseDuration } from '@orbitkv/base'
+import { assert, isBareNumber, nearest, parseBytes, parseDuration } from '@orbitkv/base'
 import { cliErrors } from '../../errors.ts'
 import { type Command, type Flag, valueLabel } from './command.ts'
 
@@ -169,7 +169,7 @@ function parseValue(command: Command, flag: Flag, spelled: string, text: string)
 
 function parseNumber(kind: Flag['kind'], text: string): number | undefined {
   if (kind === 'bytes') return parseBytes(text)
-  if (kind === 'duration') return parseDuration(text)
+  if (kind === 'duration') return isBareNumber(text) ? undefined : parseDuration(text)
   return /^\d+$/.test(text) ? Number(text) : undefined
 }
 

@@ -1,7 +1,6 @@
 /** Turns the verdict into the errors and notes of `orbit config check`, and adds advice that only the check gives. */
 
 import { existsSync, statSync } from 'node:fs'
-import type { AccessRegistry } from '@orbitkv/access'
 import { messageOf, valueWithoutSecrets, withoutSecrets } from '@orbitkv/base'
 import { openObjects, s3Config } from '@orbitkv/objects'
 import { type Clock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
@@ -9,16 +8,13 @@ import { type ConfigPath, s3Settings } from '../../config/keys.ts'
 import { type ConfigFault, type ConfigNote, Configuration, type Env } from '../../config/load.ts'
 import { firstExpiry, parseBundle, readPem } from '../../config/pem.ts'
 import { isClusterNode } from '../../directory/cluster.ts'
-import { digestOf, readUsersSeen } from '../../server/cluster/saved-users.ts'
 import { expiresSoon, expiryText } from '../../server/monitoring/certificate-warnings.ts'
-import { passwordWarning } from '../../server/users-watch.ts'
-import { flushingUsers, unlimitedCertificateText } from '../../server/verdict/access.ts'
 import { pathInUse, tlsPrefixes } from '../../server/verdict/files.ts'
-import { readInForce } from '../../server/verdict/in-force.ts'
-import { type Finding, type Refusal, type Verdict, verdictOf } from '../../server/verdict/verdict.ts'
+import { readRunning } from '../../server/verdict/in-force.ts'
+import { type Refusal, type Verdict, verdictOf } from '../../server/verdict/verdict.ts'
 import { escapeText } from '../../text.ts'
 
-type Note = readonly [key: ConfigPath, text: string, isStrict?: boolean | undefined]
+type Note = readonly [key: ConfigPath, text: string]
 
 /** Returns the configuration with the errors and notes of its verdict added. `triesPorts` also opens each port for a moment. */
 export async function checkFiles(
@@ -27,26 +23,15 @@ export async function checkFiles(
   env: Env = {},
   { triesPorts = false } = {},
 ): Promise<Configuration & { readonly verdict: Verdict }> {
-  const inForce = readInForce(config)
-  const heldPorts = triesPorts ? (inForce.running?.ports ?? (mayRunUnrecorded(config) ? undefined : [])) : undefined
+  const inForce = readRunning(config)
+  const heldPorts = triesPorts ? (inForce?.ports ?? (mayRunUnrecorded(config) ? undefined : [])) : undefined
   const verdict = await verdictOf(config, { env, clock, asker: 'check', inForce, heldPorts })
-  const { refusals, users, ofAccess, ofStorage } = verdict
-  const withCause = (wanted: Refusal['cause']): Refusal[] => refusals.filter(({ cause }) => cause === wanted)
-  const ofFiles = [...withCause('file'), ...(await backupTargetFaults(config, clock))]
-  const faults = [...config.faults, ...[...ofFiles, ...withCause('access')].map((one) => faultOf(config, one))]
-  const found: Note[] = config.faults.length + ofFiles.length === 0 ? await certificateNotes(config, clock) : []
-  found.push(...(users === undefined ? ofAccess.map(noteOf) : userNotes(config, users, ofAccess)))
-  if (faults.length === 0) {
-    const refusalNote = ({ key, error, cause }: Refusal): Note => [
-      key,
-      `a server will not start: ${error.message}`,
-      cause === 'address',
-    ]
-    found.push(...refusals.map(refusalNote), ...ofStorage.map(noteOf))
-  }
-  const notes = found.map(
-    ([key, note, isStrict]): ConfigNote => ({ key, origin: config.effective(key).origin, note, isStrict }),
-  )
+  const refusals = [...verdict.refusals, ...(await backupTargetFaults(config, clock))]
+  const faults = [...config.faults, ...refusals.map((one) => faultOf(config, one))]
+  const canReadFiles = config.faults.length === 0 && verdict.refusals.every(({ cause }) => cause !== 'file')
+  const found: Note[] = canReadFiles ? await certificateNotes(config, clock) : []
+  if (faults.length === 0) found.push(...verdict.ofStorage.map(({ key, text }): Note => [key, text]))
+  const notes = found.map(([key, note]): ConfigNote => ({ key, origin: config.effective(key).origin, note }))
   return Object.assign(new Configuration(config.file, faults, [...config.notes, ...notes], config.values), { verdict })
 }
 
@@ -60,10 +45,6 @@ function faultOf(config: Configuration, { key, error }: Omit<Refusal, 'cause'>):
   const { value, origin } = config.effective(key)
   const fault = withoutSecrets(messageOf(error).replaceAll(/\s*\n\s*/g, ' '))
   return { key, value: valueWithoutSecrets(String(value)), origin, fault }
-}
-
-function noteOf({ key, text, fields, isStrict }: Finding): Note {
-  return [key, fields === undefined ? text : `${text}: ${fields.users}`, isStrict]
 }
 
 async function backupTargetFaults(config: Configuration, clock: Clock): Promise<Omit<Refusal, 'cause'>[]> {
@@ -94,30 +75,5 @@ async function certificateNotes(config: Configuration, clock: Clock): Promise<No
     if (first !== undefined && expiresSoon(config, first.timeMs, clock.now()))
       notes.push([key, `the certificate of ${escapeText(first.subject)} ${expiryText(first.timeMs)}`])
   }
-  return notes
-}
-
-function userNotes(config: Configuration, registry: AccessRegistry, ofAccess: readonly Finding[]): Note[] {
-  const isCluster = config.get('cluster.coordinator') !== ''
-  const { file } = registry
-  const ofFile = (...texts: (string | false | undefined)[]): Note[] =>
-    texts.flatMap((text): Note[] => (file && text ? [['redis.acl_file', text]] : []))
-  const flushText = (name: string): string =>
-    `the user ${name} is limited to some keys, but may flush all; add -flushall -flushdb to its rules`
-  const notes = [
-    ...ofFile(file && !existsSync(file.path) && 'the file does not exist, so there is only the default user'),
-    ...ofFile(passwordWarning(config, registry)),
-    ...ofAccess.map(noteOf),
-    ...ofFile(...flushingUsers(registry).map(flushText)),
-  ].map(([key, text, isStrict]): Note => [key, escapeText(text), isStrict])
-  const stored = isCluster && readUsersSeen(config)?.stored
-  const source = (['redis.acl_file', 'redis.requirepass'] as const).find((key) => config.get(key) !== '')
-  if (stored && source && stored !== digestOf(registry.current.text))
-    notes.push([
-      source,
-      'has no effect at a start: the cluster stores other users; use ACL LOAD or CONFIG SET requirepass',
-    ])
-  if (!registry.isOpenToAll && pathInUse(config, 'etcd.tls_ca_cert_file') !== '')
-    notes.push(['etcd.tls_ca_cert_file', unlimitedCertificateText])
   return notes
 }

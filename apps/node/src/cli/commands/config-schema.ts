@@ -22,7 +22,6 @@ const verdict: Fields = {
     nullable: true,
     fields: {
       settings: { type: 'any', means: 'A list of keys.' },
-      users: { type: 'any', means: 'A list of names.' },
     },
   },
 }

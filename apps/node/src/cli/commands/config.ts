@@ -37,7 +37,7 @@ function recordComments(config: Configuration): ReadonlyMap<string, string> {
   return new Map(
     [...recordedValues(config)].map(([key, { option, value, origin }]) => [
       key,
-      `Commands use ${option} = ${value} from ${escapeText(origin)}. A server does not.`,
+      `Unless it is set, ${option} = ${value} comes from ${escapeText(origin)}.`,
     ]),
   )
 }
@@ -56,12 +56,8 @@ function checkLines({ output: { styles } }: Context, config: Checked, isStrict: 
     ...faults.map((fault) => `${styles.bad('error')}  ${faultLine(fault)}`),
   ]
   const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
-  const isRefused = faults.length === 0 && Boolean(verdict?.refusals.length)
-  // The line starts with `ok` whenever the exit code is 0, because the configuration may be meant for another machine.
-  const caveat = isRefused && !isStrict ? ` (but a server ${styles.bad('will not start')} here)` : ''
   let result = styles.good('ok')
   if (faults.length > 0) result = styles.bad(counted(faults.length, 'error'))
-  else if (isStrict && isRefused) result = styles.bad('will not start')
   else if (isStrict && notes.length > 0) result = styles.bad(counted(notes.length, 'note'))
   const sections = [
     table([['key', 'value', 'from'], ...acted.map((value) => [value.key.path, shownValue(value), value.origin.label])]),
@@ -70,7 +66,7 @@ function checkLines({ output: { styles } }: Context, config: Checked, isStrict: 
     findings,
   ]
   const lines = sections.flatMap((section) => (section.length === 0 ? [] : [...section, '']))
-  return [...lines, `${result}: ${config.file ?? 'no configuration file'}${caveat}`]
+  return [...lines, `${result}: ${config.file ?? 'no configuration file'}`]
 }
 
 function entranceLines({ entrances }: Verdict): string[] {
@@ -107,9 +103,7 @@ function configJson(config: Checked, isStrict: boolean, failed: boolean): unknow
       origin: origin.label,
       fault,
     })),
-    notes: config.notes
-      .filter((note) => isStrict || !note.isStrict)
-      .map(({ key, origin, note }) => ({ key, origin: origin.label, note })),
+    notes: config.notes.map(({ key, origin, note }) => ({ key, origin: origin.label, note })),
     values: [...config.values.values()].map(({ key, value, origin }) => ({
       key: key.path,
       value: key.isSecret && value !== '' ? hidden : typeof value === 'string' ? valueWithoutSecrets(value) : value,

@@ -4,8 +4,7 @@ import type { ClusterNode } from '@orbitkv/cluster'
 import type { Region } from '@orbitkv/regions'
 import type { WorkerContext } from '../component.ts'
 
-/** `lastVersion` is the cluster version that the node's directory had before this start. */
-export function clusterHandle(): { node?: ClusterNode; region?: Region; lastVersion?: number } {
+export function clusterHandle(): { node?: ClusterNode; region?: Region } {
   return {}
 }
 

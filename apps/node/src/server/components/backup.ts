@@ -28,7 +28,6 @@ import { shardName } from '../../directory/sharded.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { jobs } from '../jobs.ts'
-import { warnOfOtherBackups } from '../monitoring/other-backups.ts'
 import { nodeWarnings } from '../monitoring/warnings.ts'
 
 const lastArchiveMsMin = 5000
@@ -91,9 +90,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
     if (node === undefined && hasUnservedEtcdData(worker))
       logger.tell('warn', 'the etcd data is not backed up while etcd.port is off')
   }
-  const isNew = worker.index === 0 && worker.startsEmpty
   return {
-    ...(isNew && { joined: warnOfOtherBackups(worker, repository, () => setOf(worker)) }),
     async drain(deadlineMs) {
       lastArchiveMs = deadlineMs
     },

@@ -22,6 +22,7 @@ import { open, removeWarmFiles, repairStore } from 'orbitkv'
 import { storeOptions } from '../../config/store-options.ts'
 import { Repository } from '../../directory/backup/repository.ts'
 import { clusterPath } from '../../directory/cluster.ts'
+import { optionsFromRecord } from '../../directory/recorded.ts'
 import { renewClusterCertificates } from '../cluster/certificates.ts'
 import { clientOptions, configuredPeers } from '../cluster/connect.ts'
 import { clusterHandle } from '../cluster/handle.ts'
@@ -48,7 +49,6 @@ export async function start(worker: WorkerContext, memory: SharedArrayBuffer): P
   const busyMsMax = worker.config.get('cluster.stuck_timeout')
   worker.onStop(onProgress(() => node.reportProgress(busyMsMax)))
   worker.shared(clusterHandle).node = node
-  worker.shared(clusterHandle).lastVersion = options.host.router.clusterVersion
   const region = new Region(node, { ...options, primary: configuredPeers(worker.config, 'region.primary') })
   worker.onStop(() => region.stop())
   worker.shared(clusterHandle).region = region
@@ -152,7 +152,7 @@ function replicaStorage(
   replicasPerNode: number,
 ): NodeOptions['storage'] {
   // The node divides the quota itself, as shards come and go.
-  const { storedBytesMax = 0, ...others } = storeOptions(config)
+  const { storedBytesMax = 0, ...others } = { ...storeOptions(config), ...optionsFromRecord(config) }
   const options = { ...shareOfMachine(others, replicasPerNode), storedBytesMax }
   const reserveDirectory = options.reserveDirectory || clusterPath(config.get('persistence.mmap.data_dir'))
   const warmDirectory = config.get('data_tiering.warm_directory')

@@ -18,8 +18,6 @@ import { etcdCluster } from '../etcd-cluster.ts'
 import { http2Metrics } from '../http2-metrics.ts'
 import { checkPortIsFree, listenerAt, portOf } from '../listener.ts'
 import { machineResources } from '../metrics.ts'
-import { nodeWarnings, type Warning } from '../monitoring/warnings.ts'
-import { unlimitedCertificateText } from '../verdict/access.ts'
 import { channelOver, type PeerPorts } from '../workers/ports.ts'
 import { limitYoungGeneration } from '../young-generation.ts'
 
@@ -28,10 +26,8 @@ export { sharePortMesh as share } from '../workers/ports.ts'
 type Server = Awaited<ReturnType<typeof listenEtcd>>
 
 const countsWaitMs = 2000
-const unlimitedNamesMax = 20
 const anyAddress = /^(0\.0\.0\.0|::)$/
 const sizeKeys = ['store.segment_bytes', 'store.zero_ahead_bytes'] as const
-const tlsKeys = ['etcd.tls_cert_file', 'etcd.tls_key_file', 'etcd.tls_ca_cert_file'] as const
 
 /**
  * The etcd shard's log segment size. It is below the default because the shard holds little data, and the active
@@ -50,10 +46,7 @@ export function start(worker: WorkerContext, ports: PeerPorts = []): Component {
   const { config, router, clock } = worker
   const registry = worker.shared(accessRegistry)
   const retentionMs = config.get('etcd.retention_ms')
-  const onUnlimitedCertificate = warnOfUnlimited(worker)
-  worker.host.register(
-    etcdService({ registry, retentionMs, quotaBytes: (used) => quotaBytes(config, used), onUnlimitedCertificate }),
-  )
+  worker.host.register(etcdService({ registry, retentionMs, quotaBytes: (used) => quotaBytes(config, used) }))
   const shardMetrics = (): Family[] => {
     const shard = worker.host.shard(etcdShard)
     return shard === undefined ? [] : storeFamilies(shard.store)
@@ -110,27 +103,6 @@ export function start(worker: WorkerContext, ports: PeerPorts = []): Component {
   }
 }
 
-/** Warns from a certificate's first request until it is limited. The returned function takes note of such a request. */
-function warnOfUnlimited(worker: WorkerContext): (name: string, stillHolds: () => boolean) => void {
-  const warnings = worker.shared(nodeWarnings)
-  const seen = new Map<string, () => boolean>()
-  const source = async (): Promise<Warning[]> => {
-    try {
-      for (const [name, stillHolds] of seen) if (!stillHolds()) seen.delete(name)
-    } catch {
-      // The store cannot be read now, so the last finding stands.
-    }
-    const fields = { names: [...seen.keys()].join(' ') }
-    return seen.size === 0 ? [] : [{ kind: 'unlimited-certificate', text: unlimitedCertificateText, fields }]
-  }
-  warnings.sources.push(source)
-  return (name, stillHolds) => {
-    const isFirst = seen.size === 0
-    if (seen.has(name) || seen.size < unlimitedNamesMax) seen.set(name, stillHolds)
-    if (isFirst) worker.clock.after(0, () => warnings.refresh(source))
-  }
-}
-
 /** Returns a function that asks another worker for its counts. If that worker is blocked, its last answer stands. */
 function exchangeCounts(port: MessagePort, clock: Clock, own: () => Family[]): () => Promise<Family[]> {
   const channel = channelOver<undefined, Family[]>(port, own)
@@ -154,15 +126,21 @@ function quotaBytes(config: Configuration, usedBytes: number): number {
   return Math.min(limit, usedBytes + machineResources(config.get('persistence.mmap.data_dir')).storageFreeBytes)
 }
 
+/** Under `redis.tls_only`, the Redis certificate stands in for a missing one. */
+function tlsPaths({ get }: Configuration): string[] {
+  const prefix = get('etcd.tls_cert_file') === '' ? 'redis.tls' : 'etcd.tls'
+  return [get(`${prefix}_cert_file`), get(`${prefix}_key_file`), get('etcd.tls_ca_cert_file')]
+}
+
 function readTls(config: Configuration): TlsOptions {
-  const [certificate, key, authorities] = readTlsFiles(tlsKeys.map((name) => config.get(name)))
+  const [certificate, key, authorities] = readTlsFiles(tlsPaths(config))
   return { certificate, key, authorities, clients: config.get('etcd.tls_ca_cert_file') === '' ? 'none' : 'required' }
 }
 
 function reloadCertificates(worker: WorkerContext, server: Server, current: TlsOptions): void {
   const source: CertificateSource = {
     name: 'etcd TLS certificates',
-    paths: () => tlsKeys.map((name) => worker.config.get(name)),
+    paths: () => tlsPaths(worker.config),
     read: () => readTls(worker.config),
     use: (options) => server.useCertificates(options),
   }

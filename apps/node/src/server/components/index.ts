@@ -22,6 +22,7 @@ export function loadComponents(config: Configuration, env: Env): Promise<Compone
     (config.get('data_tiering.cold_bucket') || config.get('data_tiering.warm_directory')) !== '' &&
       import('./tiering.ts'),
     import('./transactions.ts'),
+    import('./users.ts'),
     import('./clients.ts'),
     import('./requests.ts'),
     import('./disk-use.ts'),

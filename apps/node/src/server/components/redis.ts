@@ -19,11 +19,9 @@ import { redisSettings } from '../../config/keys.ts'
 import { version } from '../../version.ts'
 import { accessRegistry } from '../access.ts'
 import { clusterOf } from '../cluster/handle.ts'
-import { shareInCluster } from '../cluster/users.ts'
 import type { Component, Listeners, WorkerContext, WorkerShare } from '../component.ts'
 import { jobs } from '../jobs.ts'
 import { hasOwnRedisPorts, listenerAt, ownRedisPort, withPortCheck } from '../listener.ts'
-import { shareAmongWorkers } from '../shared-users.ts'
 import { requestStop } from '../stop-request.ts'
 import { sharedTls } from '../tls.ts'
 import { type PeerPorts, portMesh } from '../workers/ports.ts'
@@ -32,16 +30,14 @@ interface RedisShare {
   readonly rings: Rings
   readonly clientCount: SharedArrayBuffer
   readonly doorbells: PeerPorts
-  readonly userPorts: PeerPorts
 }
 
 export function share(workerCount: number): WorkerShare<RedisShare>[] {
   const rings = newRings(workerCount)
   const clientCount = new ClientCount().memory
-  const userPorts = portMesh(workerCount)
-  return portMesh(workerCount).map((doorbells, i) => ({
-    data: { rings, clientCount, doorbells, userPorts: userPorts[i]! },
-    transfer: [...doorbells, ...userPorts[i]!].filter((port) => port !== undefined),
+  return portMesh(workerCount).map((doorbells) => ({
+    data: { rings, clientCount, doorbells },
+    transfer: doorbells.filter((port) => port !== undefined),
   }))
 }
 
@@ -52,10 +48,7 @@ export function redisHandle(): { server?: RedisServer } {
 
 export async function start(worker: WorkerContext, data: RedisShare): Promise<Component> {
   const { config, layout, index } = worker
-  const registry = worker.shared(accessRegistry)
   const node = clusterOf(worker)
-  if (node !== undefined) registry.shared = shareInCluster(registry, node, worker)
-  else if (worker.workerCount > 1) registry.shared = shareAmongWorkers(registry, data.userPorts)
   let topology = topologyOf(worker, [])
   const isSharded = layout.kind === 'sharded'
   const hasOwnPort = hasOwnRedisPorts(config, isSharded)

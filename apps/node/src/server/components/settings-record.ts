@@ -32,9 +32,9 @@ export function start(worker: WorkerContext): Component {
       const [redisUrl, httpUrl] = [redis, http].map((one) =>
         one?.url && isInImage(env) ? localUrl(config, one.url.split(':')[0], one) : undefined,
       )
-      // verdict/in-force.ts has taken over the deleted users that release 0.9.0 recorded here.
+      // The start has checked the deleted users that release 0.9.0 recorded here.
       await record({ options: configuredOptions(config), redisUrl, httpUrl, deletedUsers: undefined })
-      if (config.get('backup.target') === '') return
+      if (config.get('backup.target') === '') return record({ backupTarget: undefined })
       const timer = everyAsync(clock, 1 * second, async () => {
         await recordBackups()
         if (recordedBackups !== undefined) timer.cancel()

@@ -5,6 +5,7 @@ import { comfortBytes } from '@orbitkv/runtime'
 import { EngineStore } from '@orbitkv/store'
 import { type OpenOptions, open } from 'orbitkv'
 import { storeOptions } from '../../config/store-options.ts'
+import { optionsFromRecord } from '../../directory/recorded.ts'
 import { shardPath } from '../../directory/sharded.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { type PeerPorts, shardChannelOver } from '../workers/ports.ts'
@@ -15,7 +16,10 @@ export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Co
   const { config, layout } = worker
   const directory = config.get('persistence.mmap.data_dir')
   connectWorkers(worker, ports)
-  const options = shareOfMachine(storeOptions(config), worker.router.slots.shards.length)
+  const options = shareOfMachine(
+    { ...storeOptions(config), ...optionsFromRecord(config) },
+    worker.router.slots.shards.length,
+  )
   for (const id of layout.shardsByWorker[worker.index]!) {
     await openShard(worker, id, layout.kind === 'single' ? directory : shardPath(directory, id), options)
   }

@@ -12,9 +12,7 @@ import { channelOver, type PeerPorts } from '../workers/ports.ts'
 export { sharePortMesh as share } from '../workers/ports.ts'
 
 export const warningKinds = [
-  'users',
   'settings',
-  'other-directory',
   'backups-lost',
   'writes-refused',
   'disk-high',
@@ -23,15 +21,9 @@ export const warningKinds = [
   'gone-back',
   'other-writer',
   'time-ahead',
-  'open-default',
-  'user-returned',
-  'clear-text',
-  'unlimited-certificate',
   'ca-bundle',
   'certificate-expiring',
   'audit-failing',
-  'backups-off',
-  'other-backups',
   'next-start',
   'old-actors',
   'upkeep-failing',

@@ -1,19 +1,18 @@
 /** Compares a configuration with what its data directory and its backup target hold. It writes nothing. */
 
-import { resolve } from 'node:path'
-import { GiB, hasCode, OrbitError, second, valueWithoutSecrets } from '@orbitkv/base'
+import { dirname, resolve } from 'node:path'
+import { hasCode, OrbitError, second, valueWithoutSecrets } from '@orbitkv/base'
 import { nodeErrors } from '@orbitkv/cluster/directory'
-import { engineErrors, type RecordedOption, type SettingsRecord, unlessCorrupt } from '@orbitkv/engine'
+import { engineErrors, type SettingsRecord, unlessCorrupt } from '@orbitkv/engine'
 import { backendOf, prepareFolder } from '@orbitkv/log'
 import { hasStore } from '@orbitkv/log/layout'
 import { SlotMap } from '@orbitkv/routing'
 import { type Disk, realDisk } from '@orbitkv/runtime'
-import { type ConfigPath, storeSettings } from '../../config/keys.ts'
 import type { Configuration, EffectiveValue } from '../../config/load.ts'
 import type { RepositoryOptions } from '../../directory/backup/repository.ts'
 import { isClusterNode } from '../../directory/cluster.ts'
 import { keyAgainstCreation } from '../../directory/creation.ts'
-import { recordedKeys, serverRecord, validOptions } from '../../directory/recorded.ts'
+import { serverRecord } from '../../directory/recorded.ts'
 import {
   assertNoShardLost,
   hasShards,
@@ -24,18 +23,10 @@ import {
   shardsRefusal,
 } from '../../directory/sharded.ts'
 import { cliErrors } from '../../errors.ts'
-import type { Warning } from '../monitoring/warnings.ts'
 import type { Finding, Refusal, Situation } from './verdict.ts'
 
 const dataKey = 'persistence.mmap.data_dir'
-const mappedKey = 'persistence.mmap.max_mapped_size_gb'
 const directoryKeys = [dataKey, 'persistence.lsm_tree.data_dir', 'persistence.rocksdb.data_dir'] as const
-/** The recorded options that only one backend uses. A record keeps them through a conversion. */
-const backendOfOption: Readonly<Record<string, string>> = {
-  compression: 'mmap',
-  lsmCompression: 'lsm_tree',
-  rocksdbCompression: 'rocksdb',
-}
 const listingMsMax = 10 * second
 /** The names at the top of a target that holds backups. */
 const backupName = /^(stores|sets|shard-\d+|[\da-f]{32})\//
@@ -62,26 +53,30 @@ export interface Comparison {
   readonly warnings: readonly Finding[]
   /** Whether a server outside a cluster would have several shards. */
   readonly isSharded: boolean
-  /** Whether a single server would create its store. A node that joins a cluster rightly has none. */
-  readonly startsEmpty: boolean
 }
 
 /**
- * Lists the backup target only if the data directory has used it, or for a mere check if it is a directory. A check may run on
- * any machine, and a first start must not wait for its target: monitoring/other-backups.ts lists that once the server runs.
+ * Lists the backup target if the data directory has used it, or if a single server would create its store. A check lists only a
+ * directory for the second purpose, because it may run where a bucket cannot be reached.
  */
-export async function compareWithStored(config: Configuration, { env, clock, asker }: Situation): Promise<Comparison> {
+export async function compareWithStored(config: Configuration, situation: Situation): Promise<Comparison> {
+  const { env, clock, asker, isNew = false } = situation
   const facts = factsOf(config)
-  if (facts === undefined || config.get('backup.target') === '' || asker === 'server') return compare(config, facts)
+  if (facts === undefined || config.get('backup.target') === '' || asker === 'server')
+    return compare(config, facts, isNew)
   const holds = (isWanted: (key: string) => boolean): Promise<boolean | undefined> =>
     targetHolds({ config, env, clock }, isWanted)
   const hadBackups = facts.record?.backupTarget === backupTargetOf(config)
-  const mayList = asker === 'check' && !config.get('backup.target').includes('://')
-  return compare(config, {
-    ...facts,
-    isBackupTargetEmpty: hadBackups && (await holds((key) => key !== 'lost+found/')) === false,
-    hasOtherBackups: startsEmpty(config, facts) && mayList && (await holds((key) => backupName.test(key))) === true,
-  })
+  const mayList = !isNew && (asker === 'start' || !config.get('backup.target').includes('://'))
+  return compare(
+    config,
+    {
+      ...facts,
+      isBackupTargetEmpty: hadBackups && (await holds((key) => key !== 'lost+found/')) === false,
+      hasOtherBackups: startsEmpty(config, facts) && mayList && (await holds((key) => backupName.test(key))) === true,
+    },
+    isNew,
+  )
 }
 
 /** Why a server outside a cluster cannot open what its directory holds, by the tests that the start itself makes. */
@@ -105,43 +100,23 @@ function isDivided(config: Configuration): boolean {
   return config.get('server.workers') > 1 || config.get('server.shards') > 1
 }
 
-function compare(config: Configuration, facts: Facts | undefined): Comparison {
+function compare(config: Configuration, facts: Facts | undefined, isNew: boolean): Comparison {
   const isSharded = isDivided(config) || facts?.sharded !== undefined
-  if (facts === undefined) return { refusals: [], warnings: [], isSharded, startsEmpty: false }
-  const path = config.get(dataKey)
+  if (facts === undefined) return { refusals: [], warnings: [], isSharded }
   const warnings: Finding[] = []
-  if (facts.elsewhere !== undefined && !holdsStore(facts)) {
-    const { value, origin } = facts.elsewhere
-    const text = `${path} has no store, so the server starts empty, but ${value} has one, and ${origin.label} names it; to serve that, set the data directory to it`
-    warnings.push({ kind: 'other-directory', key: dataKey, text })
-  }
   if (facts.isBackupTargetEmpty) {
     const text = `${backupTargetOf(config)} held backups of this store, and was empty at the start; if its volume is not mounted, mount it and restart`
     warnings.push({ kind: 'backups-lost', key: 'backup.target', text })
   }
-  if (facts.hasOtherBackups) warnings.push({ ...otherBackupsWarning(config), key: dataKey })
-  if (facts.record?.backupTarget && !isChosen(config, 'backup.target')) {
-    const text = `this store was backed up to ${facts.record.backupTarget}, but backup.target is no longer set; set it, or, to do without backups, set it to "" in the configuration file`
-    warnings.push({ kind: 'backups-off', key: 'backup.target', text })
-  }
-  const settings = storeSettings(config.get)
-  const backend = facts.backend ?? config.get('persistence.backend')
-  for (const [name, value] of Object.entries(validOptions(facts.record))) {
-    if (name in backendOfOption && backendOfOption[name] !== backend) continue
-    const key = recordedKeys[name as RecordedOption]
-    if (isChosen(config, key) || value === settings[name] || (name === 'storedBytesMax' && value === 0)) continue
-    const text = `the store was last written with ${name} = ${value}, but a server uses the default, ${settings[name]}; ${remedyOf(config, key, value)}`
-    warnings.push({ kind: 'settings', key, text })
-  }
-  const [ofLayout, ofCreation] = [layoutRefusal(config, facts), creationRefusal(config, facts)]
+  const ofLayout = layoutRefusal(config, facts)
+  const ofSettings = creationRefusal(config, facts, isNew) ?? backupsRefusal(config, facts)
   return {
     refusals: [
       ...(ofLayout ? [{ ...ofLayout, cause: 'layout' as const }] : []),
-      ...(ofCreation ? [{ ...ofCreation, cause: 'settings' as const }] : []),
+      ...(ofSettings ? [{ ...ofSettings, cause: 'settings' as const }] : []),
     ],
     isSharded,
     warnings,
-    startsEmpty: startsEmpty(config, facts),
   }
 }
 
@@ -149,36 +124,35 @@ function startsEmpty(config: Configuration, stored: Stored): boolean {
   return !holdsStore(stored) && config.get('cluster.coordinator') === ''
 }
 
-export function otherBackupsWarning(config: Configuration): Warning {
-  const text = `${config.get(dataKey)} has no store, so the server starts empty, but ${backupTargetOf(config)} holds backups of another; if the data's volume is not mounted, mount it and restart`
-  return { kind: 'other-backups', text }
-}
-
-function isChosen(config: Configuration, path: ConfigPath): boolean {
-  const { key, value, origin } = config.effective(path)
-  return origin.kind !== 'default' && !(origin.isShownDefault && value === key.setting.default)
+/** A store does not lose its backups because a line or a variable is missing. */
+function backupsRefusal(config: Configuration, { record }: Facts): Omit<Refusal, 'cause'> | undefined {
+  if (!record?.backupTarget || config.effective('backup.target').origin.kind !== 'default') return undefined
+  return { key: 'backup.target', error: cliErrors.backups_off({ target: record.backupTarget }) }
 }
 
 /** Why a start cannot create the store that its directory lacks. */
-function creationRefusal(config: Configuration, stored: Stored): Omit<Refusal, 'cause'> | undefined {
-  if (holdsStore(stored)) return undefined
+function creationRefusal(config: Configuration, facts: Facts, isNew: boolean): Omit<Refusal, 'cause'> | undefined {
+  if (holdsStore(facts)) return undefined
   const path = config.get(dataKey)
   const isAlone = config.get('cluster.coordinator') === ''
   const key = keyAgainstCreation(config)
-  if (key !== undefined) return { key, error: cliErrors.store_required({ path, setting: key }) }
+  if (key !== undefined && !isNew) return { key, error: cliErrors.store_required({ path, setting: key }) }
+  if (facts.elsewhere !== undefined && !isNew) {
+    const { value, origin } = facts.elsewhere
+    const evidence = `${value} has one, ${origin.kind === 'default' ? 'beside the configuration file' : `and ${origin.label} names it`}`
+    return {
+      key: dataKey,
+      error: cliErrors.store_elsewhere({ path, evidence, remedy: 'set the data directory to it' }),
+    }
+  }
+  if (facts.hasOtherBackups) {
+    const evidence = `${backupTargetOf(config)} holds backups of one`
+    const remedy = "mount the data's volume, restore a backup"
+    return { key: dataKey, error: cliErrors.store_elsewhere({ path, evidence, remedy }) }
+  }
   const shards = config.get('server.shards')
   if (!isAlone || shards === 0 || shards >= config.get('server.workers')) return undefined
   return { key: 'server.workers', error: cliErrors.too_few_shards({ path, shards }) }
-}
-
-/** Names the lines of a configuration file that keep a recorded value. */
-function remedyOf(config: Configuration, key: ConfigPath, value: unknown): string {
-  const { kind, max } = config.effective(key).key.setting
-  if (key !== recordedKeys.storedBytesMax)
-    return `to keep the recorded value, set ${key} = ${JSON.stringify(kind === 'duration' ? `${value}ms` : value)}`
-  const gibibytes = Math.min(Math.ceil(Number(value) / GiB), max!)
-  const mapped = gibibytes > config.get(mappedKey) ? ` and ${mappedKey} = ${gibibytes}` : ''
-  return `to keep the recorded quota, rounded up to whole GiB, set ${key} = ${gibibytes}${mapped}`
 }
 
 function layoutRefusal(
@@ -209,9 +183,15 @@ function factsOf(config: Configuration): Facts | undefined {
   if (stored === undefined) return undefined
   const withReplaced = (value: EffectiveValue | undefined): EffectiveValue[] =>
     value === undefined || value.origin.kind === 'default' ? [] : [value, ...withReplaced(value.replaced)]
-  const elsewhere = directoryKeys
-    .flatMap((key) => withReplaced(config.effective(key)))
-    .find(({ value }) => !holdsStore(stored) && value !== '' && holdsStore(storedIn(disk, String(value))))
+  const used = config.effective(dataKey)
+  // The default follows the working directory, which may have been that of the file.
+  const besideFile: EffectiveValue[] =
+    config.file === undefined || used.origin.kind !== 'default'
+      ? []
+      : [{ ...used, value: resolve(dirname(config.file), config.get(dataKey)) }]
+  const elsewhere = [...directoryKeys.flatMap((key) => withReplaced(config.effective(key))), ...besideFile].find(
+    ({ value }) => !holdsStore(stored) && value !== '' && holdsStore(storedIn(disk, String(value))),
+  )
   return { ...stored, elsewhere, record: serverRecord(config), isBackupTargetEmpty: false, hasOtherBackups: false }
 }
 

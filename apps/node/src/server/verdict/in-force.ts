@@ -1,34 +1,28 @@
 /**
- * Follows what a server has in force, and records it in the data directory for `orbit config check` and the next start.
- * Spec: docs/formats/in-force-v1.md
- *
- * Invariant: a revoked grant is forgotten only when it is granted again, or when neither the server nor its next start has it.
- * One that a start has brought back counts as granted again once its user is changed, unless it is a password.
+ * Records a running server's settings and ports in its data directory, for `orbit config check`. The record of release 0.10.0
+ * also lists what commands have revoked, which the first start must not give back. Spec: docs/formats/in-force-v1.md
  */
 
 import { readFileSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
-import type { AccessRegistry, Users } from '@orbitkv/access'
+import { rm, writeFile } from 'node:fs/promises'
+import type { AccessRegistry, User } from '@orbitkv/access'
 import { decodeCheckedJson, encodeCheckedJson } from '@orbitkv/engine'
+import { commitFile, realDisk } from '@orbitkv/runtime'
 import type { Configuration } from '../../config/load.ts'
 import { clusterPath } from '../../directory/cluster.ts'
 import { serverRecord } from '../../directory/recorded.ts'
-import { replaceOffLoop } from '../users-file.ts'
-import {
-  digestOfUser,
-  existence,
-  grantsOf,
-  type InForce,
-  passwordGrantsOf,
-  type Running,
-  settingsOf,
-} from './changes.ts'
+import { cliErrors } from '../../errors.ts'
+import { digestOf, type Running } from './changes.ts'
+import type { Refusal } from './verdict.ts'
 
 const formatVersion = 1
+const namesShownMax = 100
+/** The grant that every user has. Only a deletion revokes it. */
+const existence = digestOf('user')
 
 interface Stored {
   readonly format: number
-  readonly running?: { settings: [string, string][]; users?: [string, string][]; ports: number[] }
+  readonly running?: { settings: [string, string][]; ports: number[] }
   readonly revoked: [string, string[]][]
 }
 
@@ -38,124 +32,56 @@ function pathOf(config: Configuration): string | undefined {
   return `${config.get('cluster.coordinator') === '' ? root : clusterPath(root)}/in-force`
 }
 
-/** A record that is missing, unreadable, damaged or of another format counts as empty. */
-export function readInForce(config: Configuration): InForce {
-  const path = pathOf(config)
-  if (path === undefined) return { running: undefined, revoked: new Map() }
-  const { running, revoked = [] } = readStored(path) ?? {}
-  const deleted = config.get('cluster.coordinator') === '' ? (serverRecord(config)?.deletedUsers ?? []) : []
-  return {
-    running: running && {
-      ...running,
-      settings: new Map(running.settings),
-      users: running.users && new Map(running.users),
-    },
-    revoked: new Map([...deleted.map((name): [string, string[]] => [name, [existence]]), ...revoked]),
-  }
+/** Undefined if no server runs, or its record is unreadable, damaged or of another format. */
+export function readRunning(config: Configuration): Running | undefined {
+  const running = readStored(pathOf(config))?.running
+  return running && { settings: new Map(running.settings), ports: running.ports }
 }
 
-function readStored(path: string): Stored | undefined {
+/** Without `running`, it removes the record. */
+export async function recordRunning(config: Configuration, running: Running | undefined): Promise<void> {
+  const path = pathOf(config)
+  if (path === undefined) return
+  if (running === undefined) return rm(path, { force: true })
+  const listed = { settings: [...running.settings], ports: running.ports }
+  const temporary = `${path}.tmp`
+  await rm(temporary, { force: true })
+  const bytes = encodeCheckedJson({ format: formatVersion, running: listed, revoked: [] })
+  await writeFile(temporary, bytes, { flag: 'wx', mode: 0o600, flush: true })
+  await commitFile(realDisk(), path, temporary)
+}
+
+/** Refuses declared users who have something that a command took from them under an earlier release. */
+export function revokedRefusals(config: Configuration, { users }: AccessRegistry): Refusal[] {
+  const path = pathOf(config)
+  if (path === undefined || config.get('cluster.coordinator') !== '') return []
+  const deleted = serverRecord(config)?.deletedUsers ?? []
+  const revoked = new Map([
+    ...deleted.map((name): [string, string[]] => [name, [existence]]),
+    ...(readStored(path)?.revoked ?? []),
+  ])
+  const returned = [...revoked]
+    .filter(([name, grants]) => grantsOf(users.get(name)).some((grant) => grants.includes(grant)))
+    .map(([name]) => name)
+  if (returned.length === 0) return []
+  const record = deleted.length > 0 ? `deletedUsers from the record of settings beside ${path}` : path
+  const error = cliErrors.users_revoked({ users: returned.sort().slice(0, namesShownMax).join(' '), record })
+  return [{ key: config.get('redis.acl_file') === '' ? 'redis.requirepass' : 'redis.acl_file', error, cause: 'access' }]
+}
+
+/** The digests of a user's existence, flags, rights and passwords. One who is off has nothing. */
+function grantsOf(user: User | undefined): string[] {
+  if (user?.isEnabled !== true) return []
+  const rights = user.selectors.map(({ rules }) => rules.join(' ')).join('\n')
+  return [existence, ...[...user.flags, rights, ...user.hashes.map((hash) => `#${hash}`)].map(digestOf)]
+}
+
+function readStored(path: string | undefined): Stored | undefined {
+  if (path === undefined) return undefined
   try {
     const stored = decodeCheckedJson(readFileSync(path)) as Stored
     return stored.format === formatVersion ? stored : undefined
   } catch {
     return undefined
-  }
-}
-
-export interface InForceOptions {
-  readonly ports: readonly number[]
-  /** Whether a cluster's coordinator stores the users. */
-  readonly hasStoredUsers: () => boolean
-  /** Called after each change of a user. */
-  readonly onChange: () => void
-}
-
-export class InForceRecord {
-  readonly #path: string | undefined
-  readonly #registry: AccessRegistry
-  readonly #options: InForceOptions
-  readonly #settings: Running['settings']
-  readonly #revoked: Map<string, readonly string[]>
-  readonly #grants = new Map<string, readonly string[]>()
-  readonly #digests = new Map<string, string>()
-  #isRunning = true
-  #isSaved = false
-
-  constructor(config: Configuration, registry: AccessRegistry, options: InForceOptions) {
-    this.#path = pathOf(config)
-    this.#registry = registry
-    this.#options = options
-    this.#settings = settingsOf(config)
-    this.#revoked = new Map(readInForce(config).revoked)
-    for (const name of registry.users.names) this.#remember(name)
-    registry.users.subscribe(({ name }) => {
-      // In a cluster, the coordinator keeps every change.
-      if (config.get('cluster.coordinator') === '') this.#revoke(name)
-      this.#remember(name)
-      this.#isSaved = false
-      options.onChange()
-    })
-  }
-
-  get inForce(): InForce {
-    const { hasStoredUsers, ports } = this.#options
-    const running = { settings: this.#settings, users: hasStoredUsers() ? undefined : this.#digests, ports }
-    return { running: this.#isRunning ? running : undefined, revoked: this.#revoked }
-  }
-
-  /** Forgets the revoked grants that neither the server nor these users of its next start have. */
-  forgetBeyond(loaded: Users): void {
-    for (const [name, grants] of this.#revoked) {
-      const held = [...grantsOf(loaded.get(name)), ...(this.#grants.get(name) ?? [])]
-      const kept = grants.filter((grant) => held.includes(grant))
-      this.#isSaved &&= kept.length === grants.length
-      this.#setRevoked(name, kept)
-    }
-  }
-
-  stop(): void {
-    this.#isRunning = false
-    this.#isSaved = false
-  }
-
-  /** Calls must not overlap. A server that has stopped and has nothing to remember leaves no file. */
-  async save(): Promise<void> {
-    if (this.#path === undefined || this.#isSaved) return
-    this.#isSaved = true
-    const { running, revoked } = this.inForce
-    if (running === undefined && revoked.size === 0) return rm(this.#path, { force: true })
-    const listed = running && {
-      ...running,
-      settings: [...running.settings],
-      users: running.users && [...running.users],
-    }
-    const bytes = encodeCheckedJson({ format: formatVersion, running: listed, revoked: [...revoked] })
-    await replaceOffLoop(this.#path, Buffer.from(bytes).toString('latin1'))
-  }
-
-  #revoke(name: string): void {
-    const user = this.#registry.users.get(name)
-    const [before, now] = [this.#grants.get(name) ?? [], grantsOf(user)]
-    const earlier = this.#revoked.get(name) ?? []
-    const removed = [...new Set([...earlier, ...before])].filter((grant) => !now.includes(grant))
-    const returned = passwordGrantsOf(user).filter((grant) => earlier.includes(grant) && before.includes(grant))
-    this.#setRevoked(name, [...removed, ...returned])
-  }
-
-  #setRevoked(name: string, grants: readonly string[]): void {
-    if (grants.length === 0) this.#revoked.delete(name)
-    else this.#revoked.set(name, grants)
-  }
-
-  #remember(name: string): void {
-    const user = this.#registry.users.get(name)
-    if (user === undefined) {
-      this.#grants.delete(name)
-      this.#digests.delete(name)
-      return
-    }
-    this.#grants.set(name, grantsOf(user))
-    this.#digests.set(name, digestOfUser(user)!)
   }
 }

@@ -15,13 +15,13 @@ import type { Clock } from '@orbitkv/runtime'
 import type { ConfigPath } from '../../config/keys.ts'
 import type { Configuration, Env } from '../../config/load.ts'
 import { accessOf } from '../access.ts'
-import { readUsersSeen } from '../cluster/saved-users.ts'
 import { portsOf } from '../listener.ts'
 import type { Warning } from '../monitoring/warnings.ts'
-import { clearTextFindings, type Entrance, entranceOf, openDefaultFindings, openHostRefusals } from './access.ts'
-import { type Changes, changesOf, type InForce, revocationFindings } from './changes.ts'
+import { type Entrance, entranceOf, openHostRefusals } from './access.ts'
+import { type Changes, changesOf, type Running } from './changes.ts'
 import { compareWithStored, contentsRefusals } from './directory.ts'
 import { fileChecks, pathInUse } from './files.ts'
+import { revokedRefusals } from './in-force.ts'
 import { machineRefusals } from './machine.ts'
 import { addressRefusals, listenerRefusals } from './ports.ts'
 
@@ -30,14 +30,11 @@ export interface Refusal {
   /** The setting that causes it. */
   readonly key: ConfigPath
   readonly error: Error
-  /** `file` and `access` are errors of the check. The others are notes, because the check may run on another machine. */
   readonly cause: 'file' | 'access' | 'layout' | 'settings' | 'machine' | 'address'
 }
 
 export interface Finding extends Warning {
   readonly key: ConfigPath
-  /** See `ConfigNote`. */
-  readonly isStrict?: boolean
 }
 
 export interface Verdict {
@@ -45,21 +42,15 @@ export interface Verdict {
   readonly refusals: readonly Refusal[]
   /** What is wrong with the data directory or the backups, although a start succeeds. */
   readonly ofStorage: readonly Finding[]
-  /** Whether a single server would create its store. */
-  readonly startsEmpty: boolean
   /** The ports of the running server if it asks, and otherwise those of the next start. */
   readonly entrances: readonly Entrance[]
-  /** The access that nobody has chosen. */
-  readonly ofAccess: readonly Finding[]
-  /** The users that a start would load. Undefined if they are unknown. */
-  readonly users: AccessRegistry | undefined
   /** Undefined unless a running server's state is known. */
   readonly changes: Changes | undefined
 }
 
 /** One step of the verdict that reads the disk or the network. */
 export interface Part {
-  readonly name: ConfigPath | 'directory' | 'machine' | 'users' | 'consent' | 'marker'
+  readonly name: ConfigPath | 'directory' | 'machine' | 'users'
   /** The file on which its result depends, besides the configuration. */
   readonly file?: string
 }
@@ -74,7 +65,10 @@ export interface Situation {
   readonly asker: 'check' | 'start' | 'server'
   /** Default: every part runs. */
   readonly examine?: Examine
-  readonly inForce?: InForce | undefined
+  /** What a running server has in force. */
+  readonly inForce?: Running | undefined
+  /** Whether the operator has accepted an empty store, with `--new`. */
+  readonly isNew?: boolean
   /** The server that asks. */
   readonly running?: { readonly config: Configuration; readonly registry: AccessRegistry } | undefined
   /** The ports that the server itself may hold. If this is given, the others are opened for a moment. */
@@ -85,6 +79,7 @@ export async function verdictOf(config: Configuration, situation: Situation): Pr
   const { env, examine = async (_, find) => find(), inForce, running, heldPorts } = situation
   const { refusals, users } = await readFiles(config, situation.asker === 'check', examine)
   if (users?.isOpenToAll) refusals.push(...openHostRefusals(config))
+  if (users !== undefined && running === undefined) refusals.push(...revokedRefusals(config, users))
   // The remaining parts would mislead on the defaults that stand in for invalid settings.
   const isValid = config.faults.length === 0
   const stored = isValid ? await examine({ name: 'directory' }, () => compareWithStored(config, situation)) : undefined
@@ -97,26 +92,10 @@ export async function verdictOf(config: Configuration, situation: Situation): Pr
   if (stored !== undefined) refusals.push(...((await examine({ name: 'machine' }, ofMachine)) ?? []))
 
   const present = running ?? { config, registry: users }
-  const { file, isOpenToAll } = present.registry ?? {}
-  const ofDefault = file && isOpenToAll ? await openDefaultFindings(file.path, examine) : []
-  // A node that restarts takes the users from its coordinator, if that has any.
-  const isOpen = situation.asker === 'check' && readUsersSeen(config)?.stored ? undefined : isOpenToAll
   const entrances = (running ? portsOf(running.config, false) : ports).map((port) =>
-    entranceOf(port, present.config, isOpen),
+    entranceOf(port, present.config, present.registry),
   )
-  return {
-    refusals,
-    ofStorage: stored?.warnings ?? [],
-    startsEmpty: stored?.startsEmpty ?? false,
-    entrances,
-    ofAccess: [
-      ...ofDefault,
-      ...(inForce ? revocationFindings(config, inForce, users?.users, running?.registry.users) : []),
-      ...clearTextFindings(present.config, entrances),
-    ],
-    users,
-    changes: inForce?.running && changesOf(config, inForce.running, users?.users),
-  }
+  return { refusals, ofStorage: stored?.warnings ?? [], entrances, changes: inForce && changesOf(config, inForce) }
 }
 
 /** Reads each file that the configuration names, with the reader of a start. */

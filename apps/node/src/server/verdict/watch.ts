@@ -13,14 +13,13 @@ import { type Configuration, type Env, faultsLine, loadConfig } from '../../conf
 import { stateOf } from '../../config/operator-file.ts'
 import { accessRegistry } from '../access.ts'
 import { certificateProblems } from '../certificates.ts'
-import { clusterOf } from '../cluster/handle.ts'
-import { usersDocument } from '../cluster/users.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { portsOf } from '../listener.ts'
 import { nodeWarnings, type Warning } from '../monitoring/warnings.ts'
 import { onReload } from '../reload.ts'
+import { type Running, settingsOf } from './changes.ts'
 import { fileChecks } from './files.ts'
-import { InForceRecord } from './in-force.ts'
+import { recordRunning } from './in-force.ts'
 import { type Examine, type Part, type Refusal, type Verdict, verdictOf } from './verdict.ts'
 
 const judgeMs = 2 * second
@@ -52,21 +51,24 @@ export function start(worker: WorkerContext): Component {
       logger.tell('warn', 'a reload applies no settings; restart the server to apply them', { settings })
   }
   onReload(worker, () => void reload())
-  const record = new InForceRecord(config, worker.shared(accessRegistry), {
-    ports: portsOf(config, layout.kind === 'sharded').map(({ port }) => port),
-    hasStoredUsers: () => clusterOf(worker)?.shared.read(usersDocument) !== undefined,
-    onChange: () => void report(),
-  })
+  const ports = portsOf(config, layout.kind === 'sharded').map(({ port }) => port)
+  const record = (running: Running | undefined): Promise<void> =>
+    recordRunning(config, running).catch((error: unknown) =>
+      logger.log('warn', 'cannot record the settings in force, so `orbit config check` will not know them', error),
+    )
   return {
     async joined() {
-      worker.onStop(() => watch.close())
-      await watch.follow(record)
+      worker.onStop(() => record(undefined))
+      watch.inForce = { settings: settingsOf(config), ports }
+      await record(watch.inForce)
       void report()
     },
   }
 }
 
 class VerdictWatch {
+  /** Once it is set, the verdict covers access and changes too. */
+  inForce: Running | undefined
   readonly #worker: WorkerContext
   readonly #turns = new Mutex()
   /** The last result of each part, and the state of its file and configuration at that time. */
@@ -77,7 +79,6 @@ class VerdictWatch {
   #obstacles: { configuration?: string | undefined; directory?: string | undefined } = {}
   /** Why the last verdict could not be renewed. */
   #failure: string | undefined
-  #record: InForceRecord | undefined
   #waiting: Promise<void> | undefined
 
   constructor(worker: WorkerContext) {
@@ -116,22 +117,12 @@ class VerdictWatch {
   }
 
   get warnings(): Warning[] {
-    const { refusals = [], ofAccess = [] } = this.#verdict ?? {}
+    const { refusals = [] } = this.#verdict ?? {}
     const failures = refusals.filter((one) => !isProblem(one)).map((one) => `the next start would fail: ${textOf(one)}`)
     if (this.#failure !== undefined) failures.push(this.#failure)
     const edited = this.editedSettings.join(', ')
     const ofEdits: Warning = { kind: 'settings', text: `a restart would apply the edit of ${edited}`, isExpected: true }
-    return [
-      ...failures.map((text): Warning => ({ kind: 'next-start', text })),
-      ...ofAccess,
-      ...(edited ? [ofEdits] : []),
-    ]
-  }
-
-  /** From now on the verdict covers access and changes too, and the record is kept current. */
-  follow(record: InForceRecord): Promise<void> {
-    this.#record = record
-    return this.#turns.run(() => this.#save())
+    return [...failures.map((text): Warning => ({ kind: 'next-start', text })), ...(edited ? [ofEdits] : [])]
   }
 
   /** Calls that wait for their turn share it. It never rejects. */
@@ -139,32 +130,15 @@ class VerdictWatch {
     this.#waiting ??= Promise.resolve().then(() =>
       this.#turns.run(async () => {
         this.#waiting = undefined
-        // A revocation is recorded before any file is read, because that may take long.
-        await this.#save()
         await this.#judge()
-        await this.#save()
       }),
     )
     return this.#waiting
   }
 
-  close(): Promise<void> {
-    return this.#turns.run(async () => {
-      if (this.#record?.inForce.revoked.size) await this.#judge()
-      this.#record?.stop()
-      await this.#save()
-      this.#record = undefined
-    })
-  }
-
-  async #save(): Promise<void> {
-    const text = 'cannot record the users in force, so a start will not notice revoked ones'
-    await this.#record?.save().catch((error: unknown) => this.#worker.logger.log('warn', text, error))
-  }
-
   async #judge(): Promise<void> {
     const { config, env, clock } = this.#worker
-    const record = this.#record
+    const { inForce } = this
     const configuration = await this.#obstacle('the configuration file', config.file ?? '', () => {
       this.#next = configAfterRestart(config, env)
     })
@@ -177,19 +151,11 @@ class VerdictWatch {
     })
     this.#obstacles = { configuration, directory }
     const examine: Examine = (part, find) => this.#examine(part, find)
-    const running = record && { config, registry: this.#worker.shared(accessRegistry) }
-    const situation = {
-      env,
-      clock,
-      examine,
-      running,
-      inForce: record?.inForce,
-      heldPorts: record?.inForce.running?.ports,
-    }
+    const running = inForce && { config, registry: this.#worker.shared(accessRegistry) }
+    const situation = { env, clock, examine, running, inForce, heldPorts: inForce?.ports }
     try {
       this.#verdict = await verdictOf(next, { ...situation, asker: 'server' })
       this.#failure = undefined
-      if (this.#verdict.users !== undefined) record?.forgetBeyond(this.#verdict.users.users)
     } catch (error) {
       this.#failure = `cannot tell whether the next start would succeed: ${messageOf(error)}`
     }
@@ -224,9 +190,8 @@ class VerdictWatch {
     if (state === 'pipe') return undefined
     const last = this.#results.get(name)
     const isUnchanged = last === undefined ? next === config : last.state === state
-    // What has served the start and is unchanged needs no test. The users are wanted for themselves.
-    const wantsUsers = this.#record !== undefined && (name === 'users' || name === 'redis.acl_file')
-    if (isInUse && isUnchanged && (last?.isSkipped ?? true) && !wantsUsers) {
+    // What has served the start and is unchanged needs no test.
+    if (isInUse && isUnchanged && (last?.isSkipped ?? true)) {
       this.#results.set(name, { state, config: next, result: undefined, isSkipped: true })
       return undefined
     }

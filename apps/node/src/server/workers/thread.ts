@@ -19,7 +19,6 @@ const options: WorkerOptions = {
   config: configurationOf(setup),
   env: setup.env,
   startWarnings: setup.startWarnings,
-  startsEmpty: setup.startsEmpty,
   clock: realClock,
   network: realNetwork,
   logger: makeRemoteLogger(

@@ -31,8 +31,8 @@ Each resource needs some number of nodes, and the largest *binds*. *Used* is the
 
 TOML or JSON, up to 1 MiB; flags and \`--set ID=VALUE\` override the file. Amounts are numbers or strings such as \`"33TB"\`,
 \`"10 billion"\`, \`"70%"\`, \`"1/3"\`, \`"0.1ms"\` and \`"2000/s"\`. Decimals take a point. KB is 1,000 bytes and KiB 1,024; a month is
-30 days, and a year 365 days or 12 monthly bills. In a bandwidth, \`Gb\`, \`Gbit\` and \`Gbps\` mean bits. In a size, or in lower case as in \`1gb/s\`,
-a \`b\` means bytes. A note says how each unit that ends in a small \`b\` was read.
+30 days, and a year 365 days or 12 monthly bills. In a bandwidth, \`Gb\`, \`Gbit\` and \`Gbps\` mean bits. In a size, a \`b\` means bytes, and
+\`1gb/s\` is refused because it could mean either. A note says how each unit that ends in a small \`b\` was read.
 
 \`--node-kind\` and \`--backend\` replace the values that \`--inputs\` has saved from another kind or backend. A value that you have set yourself stays, and a
 note names it.

@@ -22,7 +22,6 @@ test('a small b means bits in a bandwidth and bytes in a size, and a note says w
   for (const [text, unit, value, reading] of [
     ['1Gb/s', 'B/s', 125e6, 'bits'],
     ['100 Mb', 'B/s', 12.5e6, 'bits'],
-    ['1gb/s', 'B/s', 1e9, 'bytes'],
     ['32Gb', 'B', 32e9, 'bytes'],
     ['1GB/s', 'B/s', 1e9, undefined],
     ['1Gbit/s', 'B/s', 125e6, undefined],
@@ -33,6 +32,12 @@ test('a small b means bits in a bandwidth and bytes in a size, and a note says w
     assert.ok('value' in amount, text)
     assert.deepEqual([amount.value, /read as (\w+)/.exec(amount.note ?? '')?.[1]], [value, reading], text)
   }
+})
+
+test('a unit that has two meanings is refused', () => {
+  assert.match(JSON.stringify(readAmount('1gb/s', 'B/s')), /bits or bytes/)
+  assert.match(JSON.stringify(readAmount('6M', 's')), /minutes or months/)
+  assert.deepEqual(readAmount('6m', 's'), { value: 360 })
 })
 
 test('the report and the narrower views show that note', async () => {

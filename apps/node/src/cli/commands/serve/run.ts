@@ -2,10 +2,10 @@
 
 import { formatDuration, OrbitError } from '@orbitkv/base'
 import { DiskMonitor, keepAllocatorTrimmed, realDisk, realNetwork, type Timer } from '@orbitkv/runtime'
-import { generatedWarnings } from '../../../config/generated.ts'
 import { recordDataDirectory } from '../../../config/image.ts'
 import { unusedKeyWarnings } from '../../../config/unused-keys.ts'
-import { privateTmpWarnings, unwritableSettings } from '../../../config/written-paths.ts'
+import { privateTmpErrors, unwritableSettings } from '../../../config/written-paths.ts'
+import { allowingCreation } from '../../../directory/creation.ts'
 import type { NodeOptions } from '../../../server/component.ts'
 import { openDataDirectory, withStoredBackend } from '../../../server/data-directory.ts'
 import { fitHeapsToBudget } from '../../../server/heap-budget.ts'
@@ -23,7 +23,11 @@ import { killIfDiskHangs } from './hung-stop.ts'
 const beforeStart: Examine = async ({ name }, find) => (name === 'directory' ? find() : undefined)
 
 export async function serve(given: Context): Promise<number> {
-  const context = { ...given, config: withStoredBackend(given.config, realDisk()) }
+  const isNew = given.args.on('new')
+  const context = {
+    ...given,
+    config: withStoredBackend(isNew ? allowingCreation(given.config) : given.config, realDisk()),
+  }
   const { config, clock, env, interrupts, notes } = context
   const logger = makeLogger({
     notes,
@@ -33,23 +37,16 @@ export async function serve(given: Context): Promise<number> {
     debug: (env.ORBIT_DEBUG ?? '') !== '',
   })
   for (const warning of unusedKeyWarnings(config.values, env)) logger.log('warn', warning)
-  if (config.get('server.reload_on_sighup')) interrupts.onHangup(requestReload)
+  interrupts.onHangup(requestReload)
   interrupts.markConfigured()
-  const { refusals, ofStorage, startsEmpty } = await verdictOf(config, {
-    env,
-    clock,
-    asker: 'start',
-    examine: beforeStart,
-  })
-  for (const { key, error, cause } of refusals) {
-    if (key === 'persistence.mmap.create_if_missing') throw error
+  for (const error of privateTmpErrors(config)) throw error
+  const verdict = await verdictOf(config, { env, clock, asker: 'start', isNew, examine: beforeStart })
+  const { refusals, ofStorage: startWarnings } = verdict
+  for (const { error, cause } of refusals) {
+    if (cause === 'settings' && error instanceof OrbitError) throw error
     // The start meets the other refusals itself, with their own errors. That of a port does not name the other listener.
-    if (cause === 'settings' && !(error instanceof OrbitError)) logger.log('error', error.message)
+    if (cause === 'settings') logger.log('error', error.message)
   }
-  const startWarnings = [
-    ...generatedWarnings(config.values).map((text) => ({ kind: 'settings' as const, text })),
-    ...ofStorage,
-  ]
   for (const { kind, text } of startWarnings) logger.tell('warn', text, { kind })
   await prioritizeEventLoops()
   fitHeapsToBudget(config, clock, interrupts.signal)
@@ -60,7 +57,6 @@ export async function serve(given: Context): Promise<number> {
     logger,
     env,
     startWarnings,
-    startsEmpty,
     signal: interrupts.signal,
     // The workers log their own progress.
     recovering: () => {},
@@ -90,7 +86,6 @@ async function run(
   const disk = diskMonitor.watch(realDisk(), config.get('persistence.mmap.data_dir'))
   const server = await startServer(options, await openDataDirectory(options, disk), diskMonitor)
   for (const error of unwritableSettings(config)) logger.log('error', 'a directory is unusable', error)
-  for (const warning of privateTmpWarnings(config)) logger.log('warn', warning)
   await recordDataDirectory(config, options.env)
   await announce(context, server)
   logger.tell('info', 'ready', {

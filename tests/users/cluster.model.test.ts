@@ -1,0 +1,10 @@
+/** Generated lives of a cluster's users, on three real nodes. */
+
+import { test } from 'node:test'
+import { seedsFor } from '@orbitkv/base'
+import { missingEtcd } from '../cluster/harness.ts'
+import { threeNodes } from './deployments.ts'
+import { live } from './life.ts'
+
+for (const seed of seedsFor('users of a cluster', { kept: [], fresh: 1 }))
+  test(`exactly the users in the map get in, seed ${seed}`, { skip: missingEtcd }, (t) => live(threeNodes(t), seed, 12))
