@@ -75,25 +75,6 @@ export class Region {
     return `it ${state} the primary; check that the primary runs, and can be reached at region.primary`
   }
 
-  /** Users that come from the nodes' configuration are not copied, so a standby compares their digests. */
-  setConfiguredUsers(digest: string): void {
-    this.#source.configuredUsers = digest
-  }
-
-  /** Whether this standby's users differ from the primary's. Only the node that follows the primary knows. */
-  get hasOtherUsers(): boolean {
-    return this.record.role === 'standby' && this.#isFirstNode && this.#standby.hasOtherUsers
-  }
-
-  /** Throws `region.read_only` if the primary answers, and its copy of a shared document would replace this text. */
-  async assertKeeps(document: string, text: string): Promise<void> {
-    if (this.record.role !== 'standby') return
-    const primary = await this.#link.describe().catch(() => undefined)
-    if (primary?.role !== 'primary' || primary.origin !== this.record.origin) return
-    if (primary.shared.some(([name, record]) => name === document && record.text !== text))
-      throw regionErrors.read_only()
-  }
-
   /** Joins the cluster, which is first created with the primary's shards if it is a new standby. */
   async join(signal?: AbortSignal): Promise<void> {
     const mayCreate = this.#options.primary.length > 0 && this.#node.workers.index === 0
@@ -125,7 +106,7 @@ export class Region {
     })
     void this.#repeat(describeMs, async () => {
       if (!this.#isFirstNode) return
-      if (this.record.role === 'standby') await this.#standby.followPrimary(this.#source.configuredUsers)
+      if (this.record.role === 'standby') await this.#standby.followPrimary()
       else if (this.record.role === 'primary') await this.#depose()
     })
   }

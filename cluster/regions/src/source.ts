@@ -44,7 +44,6 @@ interface Transfer {
 }
 
 export class Source {
-  configuredUsers: string | undefined
   readonly #node: ClusterNode
   readonly #onError: (error: unknown) => void
   readonly #transfers = new Map<string, Transfer>()
@@ -124,7 +123,6 @@ export class Source {
       slots: slots.toJSON(),
       serviceShards: [...client.plan.keys()].filter((shard) => shard >= serviceShardMin),
       shared: [...client.metadata.all('shared')].filter(([name]) => name === 'users'),
-      configuredUsers: this.configuredUsers,
       readLeases: client.config.readLeases,
     }
   }

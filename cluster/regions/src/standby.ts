@@ -31,8 +31,6 @@ type StandbyMethod = 'region.report' | 'region.pending' | 'region.publish' | 're
 const idleRoundMs = 1 * second
 
 export class Standby implements Locator {
-  /** Whether the primary stores no users, and its configured ones differ from those in force here. */
-  hasOtherUsers = false
   readonly #node: ClusterNode
   readonly #options: Pick<NodeOptions, 'host' | 'clock' | 'report'>
   readonly #link: PrimaryLink
@@ -149,8 +147,8 @@ export class Standby implements Locator {
     await callAll(client, 'region.publish', { cut, replicated })
   }
 
-  /** Copies the primary's list of shards and its users. */
-  async followPrimary(configuredUsers: string | undefined): Promise<void> {
+  /** Copies the primary's list of shards, and its document of users. */
+  async followPrimary(): Promise<void> {
     const { client } = this.#node
     const primary = await this.#link.call('region.describe')
     const region = readRegion(client)
@@ -166,8 +164,6 @@ export class Standby implements Locator {
       const own = this.#node.shared.read(name)
       if (own?.text !== text) await this.#node.shared.swap(name, text, own?.version ?? 0)
     }
-    const isCopied = primary.shared.some(([name]) => name === 'users')
-    this.hasOtherUsers = !isCopied && (primary.configuredUsers ?? configuredUsers) !== configuredUsers
   }
 
   async stop(): Promise<void> {
