@@ -4,6 +4,7 @@
 
 import { encodeText } from '@orbitkv/bytes'
 import { slotOf } from '@orbitkv/routing'
+import { listsKeys } from '../access/key-uses.ts'
 import { requestedDenialCount } from '../commands/acl.ts'
 import { killClients, noSuchClient } from '../commands/client.ts'
 import { hiddenArguments, requestedSlowLogCount } from '../commands/slowlog.ts'
@@ -88,7 +89,12 @@ export class FanOut {
             before.shardOfSlot(range.first) === shard ? range.shard : [],
           )
         const divide = (to: Sink, its: Sender): void => send(heirs(), to, its)
-        this.#forwarder.send(client, { shard, isWrite, needsUser: false, write, divide }, gather.part(i), sender)
+        this.#forwarder.send(
+          client,
+          { shard, isWrite, needsUser: listsKeys(command), write, divide },
+          gather.part(i),
+          sender,
+        )
       }
     }
     const shards = isOnWorkerPort(call) && isOfAllKeys(command) ? this.ownShards() : this.#placement.slots.shards

@@ -10,6 +10,7 @@ import { coldMiss, Loads } from '@orbitkv/engine'
 import { slotCount, slotOf } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import type { AckLevel } from '@orbitkv/store'
+import { listsKeys } from '../access/key-uses.ts'
 import { isOn } from '../config.ts'
 import { Client, type ClientCall } from '../connection/client.ts'
 import type { Gate } from '../connection/gate.ts'
@@ -391,7 +392,8 @@ export class Router implements CommandRouter {
     if (this.#useLeader(client, shard, command.mayWrite) !== undefined) return false
     const forwarder = this.#forwarder
     const { mayBlock, mayWrite: isWrite } = command
-    const needsUser = runsOtherCommands(command)
+    const isScript = runsOtherCommands(command)
+    const needsUser = isScript || listsKeys(command)
     if (!mayBlock && !needsUser && !this.#placement.isCluster && client.revisions === undefined) {
       // Fast path for the common case between workers, which avoids allocating a request.
       this.lanes.shared(shard, client).send(call.arguments, forwarder.reserve(client))
@@ -404,9 +406,9 @@ export class Router implements CommandRouter {
     }
     const args = forwarder.retain(call.arguments)
     const crossShard = this.#crossShard
-    if (needsUser && !crossShard.spansShards) this.#scripts.remember(command, args)
+    if (isScript && !crossShard.spansShards) this.#scripts.remember(command, args)
     const write = (to: Lane, its: Sink): void => {
-      if (needsUser) this.#scripts.sendAhead(command, args, to)
+      if (isScript) this.#scripts.sendAhead(command, args, to)
       to.send(args, its)
     }
     const divide =
