@@ -16,6 +16,7 @@ const commands = ['get', 'set', 'del', 'orbit.range', 'orbit.at']
 /** Hands each request to the routes of a random machine, and loses some replies. */
 export function platformOf({ clock, random, machines }: SimulatedCluster): Platform {
   Object.assign(portableClock, {
+    now: () => clock.now(),
     monotonic: () => clock.monotonic(),
     after: (ms: number, run: () => void) => clock.after(ms, run),
     sleep: () => clock.sleep(random.between(1, 100)),
@@ -36,13 +37,17 @@ export function platformOf({ clock, random, machines }: SimulatedCluster): Platf
     })
     return dispatchers.set(router, new Dispatcher(api.routes, options)).get(router)!
   }
-  const open: ReturnType<Platform['http']>['open'] = async (url, { body = '', ...request }) => {
+  const open: ReturnType<Platform['http']>['open'] = async (url, { body = '', ...request }, { silenceMs }) => {
     const incoming = { ...request, login, readBody: () => Buffer.from(body), onClose() {} }
-    const reply = await random
+    const handled = random
       .pick(machines)
       // A node that has not learned its cluster's version is not ready, and gets no requests.
       .request(async (router) => (router.clusterVersion > 1 ? dispatcherOf(router).dispatch(incoming) : undefined))
       .catch(() => undefined)
+    const reply = await new Promise<Awaited<typeof handled>>((resolve) => {
+      const timer = clock.after(silenceMs, () => resolve(undefined))
+      void handled.then(resolve).then(() => timer.cancel())
+    })
     if (reply === undefined || random.chance(40)) throw clientErrors.connection_lost({ url, reason: 'a fault' })
     async function* chunks(): AsyncIterable<Uint8Array> {
       yield Buffer.from(reply?.body ?? '')

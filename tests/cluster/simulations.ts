@@ -17,6 +17,7 @@ const options = {
   snapshots: { type: 'boolean' },
   wide: { type: 'boolean' },
   'old-copies': { type: 'boolean' },
+  'late-copies': { type: 'boolean' },
   shards: { type: 'string' },
   workers: { type: 'boolean' },
   mixed: { type: 'boolean' },
@@ -49,8 +50,8 @@ export async function simulate(args: string[], print: Print): Promise<boolean> {
   if (values.break !== undefined) breakRule(values.break)
   // Faults raise many errors, whose stacks are a good part of the run time.
   if (!values.trace) Error.stackTraceLimit = 0
-  const skipsDrills =
-    values.transactions || values.sickness || values.redis || values.wide || values.snapshots || values['old-copies']
+  const kinds = ['transactions', 'sickness', 'redis', 'wide', 'snapshots', 'old-copies', 'late-copies'] as const
+  const skipsDrills = kinds.some((kind) => values[kind])
   return (skipsDrills || (await runDrills(values.drills, print))) && runSeeds(values, print)
 }
 
@@ -77,6 +78,7 @@ async function runSeeds(values: Flags, print: Print): Promise<boolean> {
   const redis = values.redis ? await import('./redis-run.ts') : undefined
   const wide = values.wide ? await import('./wide-run.ts') : undefined
   const snapshots = values.snapshots ? await import('./snapshot-run.ts') : undefined
+  const late = values['late-copies'] ? await import('./late-copies-run.ts') : undefined
   const first = firstSeed(values.first)
   const last = first + Number(values.seeds) - 1
   const layout = values.workers
@@ -90,10 +92,8 @@ async function runSeeds(values: Flags, print: Print): Promise<boolean> {
     const hasTransactions = values.transactions || (values.mixed && seed % 2 === 0)
     const registerRun = values['old-copies'] ? oldCopyRun : randomRun
     const run = values.sickness ? sicknessRun : hasTransactions ? transactionRun : registerRun
-    const { trace, answered, failure } = await (redis?.redisRun ?? wide?.wideRun ?? snapshots?.snapshotRun ?? run)(
-      seed,
-      layout,
-    )
+    const ownRun = redis?.redisRun ?? wide?.wideRun ?? snapshots?.snapshotRun ?? late?.lateCopiesRun
+    const { trace, answered, failure } = await (ownRun ?? run)(seed, layout)
     if (values.trace) print(trace.join('\n'))
     if (failure !== undefined) {
       print(`seed ${seed} failed: ${values.trace ? failure.stack : failure.message}`)

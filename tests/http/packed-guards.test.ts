@@ -1,4 +1,4 @@
-/** Each kind of packed operation meets the guards of its JSON route. The oracle is the same call on a cluster of version 7. */
+/** Each kind of packed operation meets the guards of its JSON route. */
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
@@ -11,9 +11,8 @@ import { asDatabase, type ConnectOptions, connect, u64, utf8 } from 'orbitkv/cli
 const password = 'secret'
 const traceparent = `00-${'1'.repeat(32)}-${'2'.repeat(16)}-01`
 
-async function start(t: TestContext, clusterVersion: number, settings: Parameters<typeof serve>[2] = {}) {
+async function start(t: TestContext, settings: Parameters<typeof serve>[2] = {}) {
   const shards = await openShards(t)
-  shards.router.clusterVersion = clusterVersion
   const server = await serve(t, shards, { ...settings, access: { password, ...settings.access } })
   async function callsOf(options: ConnectOptions, value = 'v') {
     const db = asDatabase(await connect(server.url, options))
@@ -57,52 +56,63 @@ async function outcomesOf(calls: Record<string, () => Promise<unknown>>): Promis
   return outcomes
 }
 
-/** Asserts that `observe` sees the same packed and as JSON, and returns that. */
-async function inBothForms<Seen>(observe: (clusterVersion: number) => Promise<Seen>): Promise<Seen> {
-  const [packed, json] = [await observe(8), await observe(7)]
-  assert.deepEqual(packed, json)
-  return packed
-}
-
 test('rights bind users and tokens', async (t) => {
-  const allRules = [
-    ['~*', '+@all'],
-    ['%R~*', '+@all'],
-    ['%W~*', '+@all'],
-    ['~a1', '~keyspace:texts:new', '+@all'],
-    ...['get', 'set', 'del', 'orbit.range', 'orbit.at'].map((command) => ['~*', '+@all', `-${command}`]),
-  ]
-  const seen = await inBothForms(async (version) => {
-    const { server, admin, callsOf } = await start(t, version)
-    const all = []
-    for (const [at, rules] of allRules.entries()) {
-      await server.access.update((users) => users.set(`u${at}`, ['on', '>pw', ...rules]))
-      const ofUser = await outcomesOf((await callsOf({ username: `u${at}`, password: 'pw' })).calls)
-      assert.deepEqual(await outcomesOf((await callsOf({ token: await admin.db.tokens.issue(rules) })).calls), ofUser)
-      all.push(ofUser)
+  const allRules = {
+    all: ['~*', '+@all'],
+    reading: ['%R~*', '+@all'],
+    writing: ['%W~*', '+@all'],
+    'two keys': ['~a1', '~keyspace:texts:new', '+@all'],
+    ...Object.fromEntries(
+      ['get', 'set', 'del', 'orbit.range', 'orbit.at'].map((command) => [
+        `-${command}`,
+        ['~*', '+@all', `-${command}`],
+      ]),
+    ),
+  }
+  const { server, admin, callsOf } = await start(t)
+  const refused: Record<string, string> = {}
+  for (const [at, [title, rules]] of Object.entries(allRules).entries()) {
+    await server.access.update((users) => users.set(`u${at}`, ['on', '>pw', ...rules]))
+    const ofUser = await outcomesOf((await callsOf({ username: `u${at}`, password: 'pw' })).calls)
+    assert.deepEqual(await outcomesOf((await callsOf({ token: await admin.db.tokens.issue(rules) })).calls), ofUser)
+    for (const [name, outcome] of Object.entries(ofUser)) {
+      if (outcome === 'ok') continue
+      assert.equal(outcome, '403 http.forbidden')
+      refused[name] = name in refused ? `${refused[name]}, ${title}` : title
     }
-    return all
+  }
+  assert.deepEqual(refused, {
+    batch: 'reading, two keys, -set, -del',
+    'batch with a key': 'reading, two keys, -set, -del',
+    'put with a key': 'reading, -set',
+    'put with keepExpiry': 'reading, two keys, -set',
+    insert: 'reading, writing, -get, -set',
+    'indexed delete': 'reading, writing, two keys, -get, -del',
+    increment: 'reading, writing, two keys, -get, -set',
+    merge: 'reading, writing, two keys, -get, -set',
+    transaction: 'reading, writing, two keys, -get, -set, -orbit.at',
+    range: 'writing, two keys, -orbit.range',
+    'look-up': 'writing, two keys, -orbit.range',
+    'transaction with a range': 'writing, two keys, -orbit.range, -orbit.at',
   })
-  for (const name of Object.keys(seen[0]))
-    assert.deepEqual(new Set(seen.map((outcomes) => outcomes[name])), new Set(['ok', '403 http.forbidden']), name)
 })
 
 test('the limits on values and bodies hold', async (t) => {
-  const seen = await inBothForms(async (version) => {
-    const { callsOf } = await start(t, version, { limits: { bodyBytesMax: 4 * MiB } })
-    const all = []
-    for (const bytes of [MiB + 1, 5 * MiB])
-      all.push(await outcomesOf((await callsOf({ password }, 'v'.repeat(bytes))).calls))
-    return all
-  })
-  assert.deepEqual(
-    seen.map(({ batch }) => batch),
-    ['413 engine.value_too_large', '413 http.body_too_large'],
-  )
+  const { callsOf } = await start(t, { limits: { bodyBytesMax: 4 * MiB } })
+  const writesValue = /^(batch|put with a key|insert|merge|transaction$)/
+  for (const [bytes, refusal] of [
+    [MiB + 1, '413 engine.value_too_large'],
+    [5 * MiB, '413 http.body_too_large'],
+  ] as const) {
+    for (const [name, outcome] of Object.entries(
+      await outcomesOf((await callsOf({ password }, 'v'.repeat(bytes))).calls),
+    ))
+      assert.equal(outcome, writesValue.test(name) ? refusal : 'ok', name)
+  }
 })
 
 test('each operation counts against the rate limit, also in a shared request', async (t) => {
-  const { server, admin } = await start(t, 8)
+  const { server, admin } = await start(t)
   for (const [name, call] of Object.entries(admin.calls)) {
     await call()
     const admitted = t.mock.method(server.access.rates, 'admit', () => undefined).mock
@@ -112,7 +122,7 @@ test('each operation counts against the rate limit, also in a shared request', a
     admitted.restore()
     isOn.restore()
   }
-  const limited = await start(t, 8)
+  const limited = await start(t)
   const revision = limited.stores[0].owner.revision
   t.mock.getter(limited.server.access.rates, 'isOn', () => true)
   t.mock.method(limited.server.access.rates, 'admit', () => ({ what: 'commands', metered: 'user', waitMs: 600_000 }))
@@ -121,7 +131,7 @@ test('each operation counts against the rate limit, also in a shared request', a
 })
 
 test('scans and writes pass an intake, and scans reserve memory for their entries', async (t) => {
-  const { server, admin } = await start(t, 8)
+  const { server, admin } = await start(t)
   const entered = t.mock.method(Intake.prototype, 'enter').mock
   for (const [name, call] of Object.entries(admin.calls)) {
     entered.resetCalls()
@@ -136,33 +146,44 @@ test('scans and writes pass an intake, and scans reserve memory for their entrie
   )
 })
 
-test('the records of requests, which feed the metrics and traces, and the audit log say the same', async (t) => {
-  const seen = await inBothForms(async (version) => {
-    const { server, callsOf } = await start(t, version, { access: { limits: { auditDeletes: true } } })
-    const { calls } = await callsOf({ password, traceparent: () => traceparent })
-    const all: Record<string, unknown> = {}
-    for (const [name, call] of Object.entries(calls)) {
-      const records: RequestRecord[] = []
-      const deleted: unknown[] = []
-      server.access.requests.onEnd = (record) =>
-        void (/cluster|keyspace/.test(record.operation) || records.push(record))
-      server.access.audit.write = ({ keys = [] }) => void deleted.push(...keys)
-      await call()
-      await until(() => records.length > 0)
-      assert.ok(
-        records.every((record) => record.traceparent === traceparent && record.user === 'default'),
-        name,
-      )
-      const { isWrite, keys, operationCount, status } = records.at(-1)!
-      all[name] = { isWrite, keys, operationCount, status, deleted }
-    }
-    return all
+test('the records of requests, which feed the metrics and traces, and the audit log describe each call', async (t) => {
+  const { server, callsOf } = await start(t, { access: { limits: { auditDeletes: true } } })
+  const { calls } = await callsOf({ password, traceparent: () => traceparent })
+  const all: Record<string, unknown> = {}
+  for (const [name, call] of Object.entries(calls)) {
+    const records: RequestRecord[] = []
+    const deleted: unknown[] = []
+    server.access.requests.onEnd = (record) => void (/cluster|keyspace/.test(record.operation) || records.push(record))
+    server.access.audit.write = ({ keys = [] }) => void deleted.push(...keys)
+    await call()
+    await until(() => records.length > 0)
+    assert.ok(
+      records.every((record) => record.traceparent === traceparent && record.user === 'default'),
+      name,
+    )
+    const { isWrite, keys, operationCount, status } = records.at(-1)!
+    assert.deepEqual([operationCount, status], [1, 200], name)
+    const named = `${keys?.key}${keys?.isPrefix ? '*' : ''}`
+    all[name] = [isWrite ? 'writes' : 'reads', named, ...deleted.map((key) => `deletes ${key}`)].join(' ')
+  }
+  assert.deepEqual(all, {
+    range: 'reads a*',
+    'look-up': 'reads keyspace:texts:*',
+    batch: 'writes a1 deletes a2',
+    'batch with a key': 'writes a1 deletes a2',
+    'put with a key': 'writes a1',
+    'put with keepExpiry': 'writes keyspace:counts:a',
+    insert: 'writes keyspace:texts:new',
+    'indexed delete': 'writes keyspace:texts:old deletes keyspace:texts:old',
+    increment: 'writes keyspace:counts:a',
+    merge: 'writes keyspace:texts:old',
+    transaction: 'writes a1',
+    'transaction with a range': 'reads keyspace:counts:*',
   })
-  assert.deepEqual(seen.batch, { isWrite: true, keys: { key: 'a1' }, operationCount: 1, status: 200, deleted: ['a2'] })
 })
 
 test('writes that each fit a low limit on bodies succeed together, beside one that does not fit', async (t) => {
-  const { db } = (await start(t, 8, { limits: { bodyBytesMax: 65_536 } })).admin
+  const { db } = (await start(t, { limits: { bodyBytesMax: 65_536 } })).admin
   const write = (length: number, at: number) => db.batch().put(`k${at}`, 'x'.repeat(length)).commit()
   const outcomes = await Promise.allSettled([100_000, ...new Array(10).fill(10_000)].map(write))
   assert.deepEqual(

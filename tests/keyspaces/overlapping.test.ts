@@ -13,30 +13,21 @@ import { interceptRequests } from './places.ts'
 interface Form {
   readonly shards: number
   readonly transport?: 'http' | 'websocket'
-  /** The cluster version, and whether the client learns it only from a refusal. */
-  readonly version?: [number, isHidden: boolean]
   readonly isLossy?: boolean
 }
 
 const forms: Record<string, Form> = {
   packed: { shards: 1 },
   'packed over HTTP on three shards': { shards: 3, transport: 'http' },
-  'as JSON': { shards: 2, version: [7, false] },
-  'refused packed, and then as JSON': { shards: 1, version: [7, true] },
   'with lost replies and late copies': { shards: 1, isLossy: true },
   'with lost replies and late copies on two shards': { shards: 2, isLossy: true },
 }
 
-async function start(t: TestContext, { shards, transport = 'websocket', version, isLossy }: Form, seed: number) {
+async function start(t: TestContext, { shards, transport = 'websocket', isLossy }: Form, seed: number) {
   const opened = await openShards(t, shards)
   const { url } = await serve(t, opened)
-  if (version?.[1] === false) opened.router.clusterVersion = version[0]
   const db = await connect(url, { timeout: 60_000, transport })
   t.after(() => db.close())
-  if (version?.[1]) {
-    opened.router.clusterVersion = version[0]
-    Object.defineProperty(db.api, 'takesAllOperations', { get: () => true, set() {} })
-  }
   const network = new Random(~seed)
   const delayed: (() => Promise<unknown>)[] = []
   if (isLossy) {

@@ -130,13 +130,6 @@ test('the transactions of several clients on one counter all commit', async (t) 
   assert.equal(new Set(await Promise.all(numbers)).size, 160)
 })
 
-test('indexes are refused until every node is upgraded', async (t) => {
-  const { db, router } = await start(t)
-  Object.defineProperty(router, 'clusterVersion', { value: 4 })
-  await db.keyspace('plain', { key: utf8, value: utf8 }).put('a', '1')
-  await assert.rejects(db.keyspace('names', definitionOf()).put('a', '1'), { code: 'kv.indexes_unavailable' })
-})
-
 test('an index that a reader has added stays dropped, and later readers warn of it', async (t) => {
   const { db, client } = await start(t)
   const names = db.keyspace('names', definitionOf())

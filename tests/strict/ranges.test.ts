@@ -127,17 +127,13 @@ async function startServer(t: TestContext) {
   return { ...shards, db, ranks: await fill(db) }
 }
 
-test("a client's range is fixed after a page's cursor, and on a cluster that cannot hold revisions", async (t) => {
-  const { db, ranks, router } = await startServer(t)
+test("a client's range is fixed after a page's cursor", async (t) => {
+  const { db } = await startServer(t)
   const { cursor } = await db.page({ limit: 10 })
   assert.equal(
     (await around(db.range({ cursor }), () => db.delete(u32.encode(recordCount - 1)))).length,
     recordCount - 10,
   )
-  router.clusterVersion = 6
-  assert.equal((await around(ranks.range(), () => ranks.delete(recordCount - 1))).length, recordCount)
-  assert.deepEqual([await ranks.count(), await ranks.index('byRank').count()], [recordCount - 1, recordCount - 1])
-  await assert.rejects(db.snapshot(), { code: 'store.snapshot_not_whole' })
 })
 
 test("a client's short range takes one request and no hold, and a long one fails if it loses its revision", async (t) => {

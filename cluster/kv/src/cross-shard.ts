@@ -21,7 +21,7 @@ import { revisionOfShard } from './position.ts'
 import { slotOfKey, slotOfRead } from './ranges.ts'
 import { findRecord } from './reads.ts'
 import { receiptOf } from './receipt.ts'
-import { append, countUnchanged, holds, revisionOf, toChanges } from './writes.ts'
+import { append, countUnchanged, holds, recall, revisionOf, toChanges } from './writes.ts'
 
 /** One shard's part of a write. Each condition carries its index in the whole write. */
 export interface Work {
@@ -29,7 +29,6 @@ export interface Work {
   readonly mutations: Mutation[]
   /** If the part locks keys of unique indexes: the shard's last slot in the slot map that chose their locks. */
   lastSlot?: number
-  /** From cluster version 8. */
   readonly intent?: Write['intent']
   /** Set by the vote: the lifetimes that the puts with `keepExpiry` keep, each with the index of its mutation. */
   readonly kept?: readonly (readonly [index: number, lifetime: Lifetime])[]
@@ -60,7 +59,7 @@ export async function writeAcrossShards(
     own: Work,
   ): Decision<WriteResult> => {
     // Another copy of the request may have been decided while this one waited.
-    const recorded = receipt?.find(owner)
+    const recorded = recall(owner, receipt)
     if (recorded !== undefined) return { isCommitted: false, value: recorded }
     const value = records === undefined ? votes.at(-1)!.value : tally(write, votes, owner.revision + 1)
     const receipts = receipt === undefined ? [] : [receipt.toChange(value, owner.now())]
@@ -69,7 +68,7 @@ export async function writeAcrossShards(
     else append(owner, receipts)
     return { isCommitted, value }
   }
-  const recorded = receipt?.find(owner)
+  const recorded = recall(owner, receipt)
   const outcome = recorded
     ? undefined
     : await coordinate(shard, {
@@ -180,8 +179,8 @@ function partsOf(
     parts.set(id, part)
     return part.work
   }
-  // On each shard, one slot stands for a key of a unique index. A coordinator before cluster version 6 and a new leader
-  // lock that whole slot, which excludes the writes that lock only the key in it.
+  // On each shard, one slot stands for a key of a unique index. A new leader
+  // locks that whole slot, which excludes the writes that lock only the key in it.
   const lockUnique = (id: number, indexKey: Uint8Array): Work => {
     const { first, last } = map.rangesOf(id).at(-1)!
     return Object.assign(workOn(id, first + (slotOfKey(indexKey) % (last - first + 1))), { lastSlot: last })

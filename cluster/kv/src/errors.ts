@@ -38,7 +38,6 @@ export const kvErrors = defineErrors('kv', {
     retry: 'no',
     text: 'the index {index} of {keyspace} was dropped or never created; await its ready() as a user who may read and write the whole keyspace',
   },
-  indexes_unavailable: { retry: 'later', text: 'clients can use indexes once every node of the cluster is upgraded' },
   too_many_indexes: { retry: 'no', text: 'the keyspace {keyspace} would have more than {max} indexes' },
   too_many_keyspaces: { retry: 'no', text: 'the shard has {max} keyspaces already' },
   reply_too_large: {

@@ -7,10 +7,12 @@
 
 import { hash } from 'node:crypto'
 import { minute } from '@orbitkv/base'
-import { type Change, copyValue, engineErrors, keyspaceTable, putChange } from '@orbitkv/engine'
+import { type Change, copyValue, engineErrors, keyspaceTable, putChange, type RecordView } from '@orbitkv/engine'
+import { recordExpiry } from '@orbitkv/routing'
 import type { Owner } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
 import type { Lane, WriteResult } from './messages.ts'
+import { checkDeadline } from './receipt.ts'
 
 const laneKeyspace = keyspaceTable.kv.lanes
 /** A record has version 1 while its results fit that. */
@@ -49,22 +51,19 @@ export class LaneRecord {
   #encoded: Uint8Array | undefined
   #encodedCount = 0
 
-  /** Throws `kv.stale_sequence` for a delayed copy of a request that its client has finished with. */
-  constructor(owner: Owner, { key, sequence, retainMs }: Lane) {
+  /** Throws `kv.stale_sequence` for a delayed copy of a request that its client has finished with, and `routing.bad_deadline` if it may be one. */
+  constructor(owner: Owner, lane: Lane) {
+    const { key, sequence } = lane
     this.#key = recordKeyOf(key)
     this.#sequence = sequence
     const record = owner.get(laneKeyspace, this.#key, 0, keyBytes)
     // The expiry is rounded up to a minute, so that most groups do not change the expiry index.
-    const expiresAt = Math.ceil((owner.now() + retainMs) / minute) * minute
+    const expiresAt = Math.ceil(recordExpiry(lane, owner.now()) / minute) * minute
     this.#expiresAt = Math.max(expiresAt, record?.expiresAt ?? 0)
-    if (record === undefined) return
-    const { bytes, valueStart } = record
-    if (bytes[valueStart] === 0 || bytes[valueStart] > formatVersion) {
-      throw engineErrors.newer_format({ path: 'a lane record', found: bytes[valueStart], known: formatVersion })
-    }
-    const stored = readNumber(bytes, valueStart + 1)
+    const stored = record === undefined ? -1 : sequenceOf(record)
     if (stored > sequence) throw kvErrors.stale_sequence()
-    if (stored === sequence) this.#readResults(copyValue(record))
+    if (stored === sequence) this.#readResults(copyValue(record!))
+    else checkDeadline(owner, lane)
   }
 
   #readResults(value: Uint8Array): void {
@@ -116,6 +115,13 @@ export class LaneRecord {
     this.#encodedCount = this.results.size + added.length
     return putChange(laneKeyspace, this.#key, value, { expiresAt: this.#expiresAt })
   }
+}
+
+function sequenceOf({ bytes, valueStart }: RecordView): number {
+  if (bytes[valueStart] === 0 || bytes[valueStart] > formatVersion) {
+    throw engineErrors.newer_format({ path: 'a lane record', found: bytes[valueStart], known: formatVersion })
+  }
+  return readNumber(bytes, valueStart + 1)
 }
 
 function outcomeOf({ deleted, failedCondition, isStale, isTooLong, found }: WriteResult): number {

@@ -2,7 +2,7 @@
 
 import { MiB } from '@orbitkv/base'
 import { keyspaceTable } from '@orbitkv/engine'
-import type { PlainError } from '@orbitkv/routing'
+import type { PlainError, Retention } from '@orbitkv/routing'
 import type { IndexIdentity, IndexUpdate } from '@orbitkv/store'
 import type { Position } from './position.ts'
 
@@ -12,7 +12,7 @@ export const dataKeyspace = keyspaceTable.store.data
 /** A reply ends with the entry that takes it past this size. */
 export const replyBytesMax = 4 * MiB
 
-/** A typed keyspace. It requires cluster version 2. */
+/** A typed keyspace. */
 export interface NamedKeyspace {
   readonly name: string
   readonly keyCodec: string
@@ -24,7 +24,7 @@ export interface InKeyspace {
 }
 
 export interface InIndex extends InKeyspace {
-  /** Reads the entries of this index of the keyspace, each with its record. Cluster version 5. */
+  /** Reads the entries of this index of the keyspace, each with its record. */
   readonly index?: IndexReference | undefined
 }
 
@@ -35,7 +35,7 @@ export interface IndexReference {
   readonly isPartial?: boolean | undefined
 }
 
-/** What a write changes in each index of its keyspace, as the client has computed it. Cluster version 5. */
+/** What a write changes in each index of its keyspace, as the client has computed it. */
 export interface Indexed {
   /** The revision of the record from which `before` was computed; 0 if there was none. */
   readonly replaces: number
@@ -78,7 +78,7 @@ export interface Put extends InKeyspace {
   readonly value: Uint8Array
   readonly ttl?: number | undefined
   readonly lease?: number | undefined
-  /** The key keeps its expiry and its lease, unless `ttl` or `lease` replaces it. Cluster version 2. */
+  /** The key keeps its expiry and its lease, unless `ttl` or `lease` replaces it. */
   readonly keepExpiry?: boolean | undefined
   readonly indexed?: Indexed | undefined
 }
@@ -94,7 +94,7 @@ export type Mutation = Put | Delete
 /** One of several independent writes. `index` is below 256 and identifies the write within its group. */
 export type KeyWrite = Mutation & { readonly index: number; readonly ifRevision?: number | undefined }
 
-/** Adds to a counter, which keeps its expiry and lease as in a put with `keepExpiry`. Cluster version 8. */
+/** Adds to a counter, which keeps its expiry and lease as in a put with `keepExpiry`. */
 export interface Increment extends Keyed {
   readonly op: 'increment'
   readonly index: number
@@ -106,7 +106,7 @@ export interface Increment extends Keyed {
   readonly lease?: number | undefined
 }
 
-/** An atomic write on one shard, among independent writes. It has a mutation. Cluster version 8. */
+/** An atomic write on one shard, among independent writes. It has a mutation. */
 export interface GroupedWrite extends Pick<Write, 'conditions' | 'mutations' | 'intent'> {
   readonly op: 'write'
   readonly index: number
@@ -120,14 +120,13 @@ export type GroupMember = KeyWrite | Increment | GroupedWrite
 export type Intent = 'batch' | 'transaction' | 'merge'
 
 /** A client has at most one group of writes in flight on each of its lanes, and numbers the groups in rising order. */
-export interface Lane {
+export interface Lane extends Retention {
   /** Names the user, the client and the lane. */
   readonly key: string
   readonly sequence: number
-  readonly retainMs: number
 }
 
-/** From cluster version 7: a request's place among its client's writes (run-order.ts). Names begin with the user. */
+/** A request's place among its client's writes (run-order.ts). Names begin with the user. */
 export interface Order {
   readonly name: string | undefined
   /** The requests that the shard must have run before this one. */
@@ -151,7 +150,7 @@ export type RangeCondition = InIndex & { readonly range: KeyRange; readonly coun
     | { readonly snapshot: Position }
   )
 
-/** No record has this key in a unique index, apart from those that the write replaces. Cluster version 5. */
+/** No record has this key in a unique index, apart from those that the write replaces. */
 export interface Claim {
   readonly keyspace: NamedKeyspace
   readonly index: IndexReference
@@ -162,10 +161,9 @@ export interface Claim {
 
 export type Condition = KeyCondition | RangeCondition | Claim
 
-export interface Idempotency {
+export interface Idempotency extends Retention {
   /** Names the write. The caller includes the user, so that users cannot see each other's results. */
   readonly key: string
-  readonly retainMs: number
 }
 
 export interface Get extends InKeyspace {
@@ -189,14 +187,14 @@ export interface Write {
   readonly conditions: readonly Condition[]
   readonly mutations: readonly Mutation[]
   readonly idempotency?: Idempotency | undefined
-  /** How long the reply to a merge may wait for a transaction (contests.ts). An older shard ignores it. */
+  /** How long the reply to a merge may wait for a transaction (contests.ts). */
   readonly giveWayMs?: number
-  /** How long the caller still waits. An older shard ignores it. */
+  /** How long the caller still waits. */
   readonly timeoutMs?: number | undefined
-  /** If the write spans shards, its sender can withdraw it by this name. From cluster version 8. */
+  /** If the write spans shards, its sender can withdraw it by this name. */
   readonly ticket?: string | undefined
   readonly order?: Order | undefined
-  /** From cluster version 8. A released client does not state it, so contests.ts guesses. */
+  /** Default: `transaction`. */
   readonly intent?: Intent | undefined
 }
 
@@ -226,7 +224,7 @@ export interface Scan extends InIndex {
   readonly keysOnly: boolean
   /** Among several scans: fails with `engine.cold` rather than make the others wait for cold storage. */
   readonly ifCached?: boolean
-  /** From cluster version 7: all pages read the revision of the first, but judge expiry by the present time. */
+  /** All pages read the revision of the first, but judge expiry by the present time. */
   readonly fixed?: { readonly user: string; readonly mayReadPast: boolean }
 }
 
@@ -270,7 +268,7 @@ export type LeaseRequest =
   | { readonly kind: 'lease'; readonly action: 'grant'; readonly id: number; readonly ttl: number }
   | { readonly kind: 'lease'; readonly action: 'keepAlive' | 'revoke' | 'timeLeft' | 'keys'; readonly id: number }
 
-/** `digest` is a hash of the token. This request requires cluster version 2. */
+/** `digest` is a hash of the token. */
 export type TokenRequest = { readonly kind: 'token'; readonly digest: Uint8Array } & (
   | { readonly action: 'put'; readonly grant: string; readonly ttl: number }
   | { readonly action: 'get' | 'delete' }
@@ -283,7 +281,7 @@ export interface IndexedRecord {
   readonly indexKeys: readonly Uint8Array[]
 }
 
-/** Every action is idempotent. `after` is the key up to which the build has read, in hex. Cluster version 5. */
+/** Every action is idempotent. `after` is the key up to which the build has read, in hex. */
 export type KeyspaceRequest = { readonly kind: 'keyspace'; readonly keyspace: NamedKeyspace } & (
   | { readonly action: 'describe'; readonly valueCodec?: string | undefined }
   | { readonly action: 'declare'; readonly indexes: readonly (IndexIdentity & { readonly source: number })[] }
@@ -330,7 +328,6 @@ export type KvRequest =
   | LeaseRequest
   | TokenRequest
   | KeyspaceRequest
-  // Cluster version 2.
   | {
       readonly kind: 'writes'
       readonly writes: readonly GroupMember[]
@@ -339,7 +336,7 @@ export type KvRequest =
     }
   | { readonly kind: 'batch'; readonly requests: readonly (Get | Write)[] }
   | { readonly kind: 'scan'; readonly scan: Scan; readonly at: number | undefined }
-  // Cluster version 8. Each scan is short, and none is fixed.
+  // Each scan is short, and none is fixed.
   | { readonly kind: 'scans'; readonly scans: readonly Scan[]; readonly at: number | undefined }
   | { readonly kind: 'history'; readonly key: Uint8Array; readonly limit: number; readonly at: number | undefined }
   | {
@@ -355,7 +352,6 @@ export type KvRequest =
       readonly id: string
       readonly range: KeyRange
       readonly after: number | undefined
-      /** From cluster version 3 on. */
       readonly keyspace?: NamedKeyspace | undefined
     }
   | { readonly kind: 'poll' | 'unwatch'; readonly id: string }

@@ -7,8 +7,8 @@
 import { createHash, hash } from 'node:crypto'
 import { KiB } from '@orbitkv/base'
 import { encodeTextInto, utf8BytesPerCharMax } from '@orbitkv/bytes/portable'
-import { type Change, copyValue, engineErrors, keyspaceTable, putChange } from '@orbitkv/engine'
-import { slotOf } from '@orbitkv/routing'
+import { type Change, copyValue, engineErrors, keyspaceTable, Loads, putChange } from '@orbitkv/engine'
+import { deadlineRefusal, type Retention, recordExpiry, slotOf } from '@orbitkv/routing'
 import type { Owner } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
 import type { Idempotency, Write, WriteResult } from './messages.ts'
@@ -24,10 +24,20 @@ export function receiptOf(write: Write): Receipt | undefined {
   return write.idempotency && write.mutations.length > 0 ? new Receipt(write, write.idempotency) : undefined
 }
 
+/** Refuses a write of which the shard has no record, if it may have forgotten one. */
+export function checkDeadline(owner: Owner, retention: Retention): void {
+  const refusal = deadlineRefusal(retention, owner.now())
+  if (refusal === undefined) return
+  // The record may only be missing from memory.
+  Loads.throwIfMissed()
+  throw refusal
+}
+
 export class Receipt {
   readonly #key: Buffer
   readonly #fingerprint: Buffer
-  readonly #retainMs: number
+  readonly #retention: Retention
+  #expiresAt = 0
 
   /** The write must have at least one mutation. */
   constructor(write: Write, idempotency: Idempotency) {
@@ -36,12 +46,14 @@ export class Receipt {
     this.#key.writeUInt16BE(slotOf(key, 0, key.length))
     this.#key.write(hash('sha256', idempotency.key, 'binary'), 2, 'latin1')
     this.#fingerprint = fingerprintOf(write)
-    this.#retainMs = idempotency.retainMs
+    this.#retention = idempotency
   }
 
-  /** The result of an earlier attempt, if there was one. */
+  /** The result of an earlier attempt, if there was one. Throws `routing.bad_deadline` if the shard may have forgotten it. */
   find(owner: Owner): WriteResult | undefined {
     const record = owner.get(receiptKeyspace, this.#key, 0, keyBytes)
+    this.#expiresAt = record?.expiresAt ?? 0
+    if (this.expiresEarly) checkDeadline(owner, this.#retention)
     if (record === undefined) return undefined
     const value = Buffer.from(copyValue(record))
     if (value[0] !== formatVersion) {
@@ -57,6 +69,11 @@ export class Receipt {
     }
   }
 
+  /** Whether a copy of this request can arrive after the receipt that `find` has read is gone, because an earlier call wrote it. */
+  get expiresEarly(): boolean {
+    return this.#expiresAt < (this.#retention.deadline ?? 0)
+  }
+
   toChange(result: WriteResult, nowMs: number): Change {
     const value = Buffer.alloc(offsets.end)
     value[0] = formatVersion
@@ -64,7 +81,7 @@ export class Receipt {
     value.writeBigUInt64BE(BigInt(result.revision), offsets.revision)
     value.writeUInt32BE(result.deleted, offsets.deleted)
     value.writeInt32BE(result.failedCondition, offsets.failedCondition)
-    return putChange(receiptKeyspace, this.#key, value, { expiresAt: nowMs + this.#retainMs })
+    return putChange(receiptKeyspace, this.#key, value, { expiresAt: recordExpiry(this.#retention, nowMs) })
   }
 }
 

@@ -16,7 +16,7 @@ import type { Condition, KeyCondition, Keyed, Mutation, RangeCondition, Write, W
 import { revisionOfShard } from './position.ts'
 import { ownsKey } from './ranges.ts'
 import { findRecord, refuseCollection } from './reads.ts'
-import { receiptOf } from './receipt.ts'
+import { type Receipt, receiptOf } from './receipt.ts'
 
 const outOfSpace = ['engine.full', 'engine.store_full', 'engine.index_full', 'store.cache_full']
 
@@ -24,12 +24,20 @@ const outOfSpace = ['engine.full', 'engine.store_full', 'engine.index_full', 'st
 export function applyWrite(shard: Shard, write: Write): { result: WriteResult; changes: readonly Change[] } {
   const { owner } = shard.store
   const receipt = receiptOf(write)
-  const recorded = receipt?.find(owner)
+  const recorded = recall(owner, receipt)
   if (recorded !== undefined) return { result: recorded, changes: [] }
   const planned = planWrite(shard, write)
   // A refusal gets a receipt too: a delayed copy of the request must not succeed after the caller saw it fail.
   appendWithRecord(owner, planned.changes, receipt?.toChange(planned.result, owner.now()))
   return planned
+}
+
+/** Returns the result of an earlier attempt, and keeps it for as long as a copy of this one can run. */
+export function recall(owner: ShardOwner, receipt: Receipt | undefined): WriteResult | undefined {
+  const recorded = receipt?.find(owner)
+  if (recorded !== undefined && receipt!.expiresEarly)
+    appendWithRecord(owner, [], receipt!.toChange(recorded, owner.now()))
+  return recorded
 }
 
 /** Checks a write. Its result holds if the caller appends the changes as the next batch. */
@@ -52,9 +60,8 @@ export function appendWithRecord(owner: ShardOwner, changes: readonly Change[], 
   try {
     append(owner, record === undefined ? changes : [...changes, record])
   } catch (error) {
-    // Users free a full store by deleting, so deletes must succeed even if there is no room for the record.
-    if (changes.some(({ kind }) => kind !== 'delete') || !outOfSpace.some((code) => hasCode(error, code))) throw error
-    append(owner, changes)
+    // Beside a delete, the record may use the space that a full store reserves. A write that changes nothing must not use that up.
+    if (changes.length > 0 || !outOfSpace.some((code) => hasCode(error, code))) throw error
   }
 }
 

@@ -15,6 +15,10 @@ export const routingErrors = defineErrors('routing', {
     retry: 'no',
     text: 'shard {shard} did not reply within {timeoutMs} ms; a write may or may not have taken effect',
   },
+  bad_deadline: {
+    retry: 'now',
+    text: "the deadline {deadline} has passed, or is far ahead of the shard's time {now}; this copy of the write was not run",
+  },
   overloaded: { retry: 'later', text: 'more than {max} requests are in flight; the request was not run' },
   disconnected: { retry: 'now', text: 'the connection is closed ({reason}); the request was not run' },
   no_such_service: { retry: 'no', text: 'shard {shard} does not run the service {service}' },

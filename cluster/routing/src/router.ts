@@ -42,7 +42,13 @@ export interface CallOptions {
 export const timeoutMsDefault = 10_000
 const backoffMsMin = 5
 const backoffMsMax = 100
-const refusalCodes = ['routing.wrong_shard', 'routing.locked', 'routing.unavailable', 'routing.overloaded']
+const refusalCodes = [
+  'routing.wrong_shard',
+  'routing.locked',
+  'routing.unavailable',
+  'routing.overloaded',
+  'routing.bad_deadline',
+]
 
 interface Progress {
   attemptsInDoubt: number

@@ -13,10 +13,11 @@ const timers = nodeTimers === undefined ? globalThis : { ...nodeTimers }
 /** A copy of `awaited` in clock.ts, which cannot be imported here because it imports Node modules. */
 export const awaited: TimerOptions = { keepsAlive: true }
 
-export const portableClock: Pick<Clock, 'monotonic' | 'after' | 'sleep'> & {
+export const portableClock: Pick<Clock, 'now' | 'monotonic' | 'after' | 'sleep'> & {
   /** Calls `run` after pending work, with `setImmediate`. In browsers, which throttle timers, it uses a microtask. */
   defer(run: () => void): void
 } = {
+  now: () => Date.now(),
   monotonic: () => performance.now(),
   after(delayMs, run, options) {
     const handle = timers.setTimeout(run, delayMs)

@@ -93,6 +93,8 @@ export interface GatewayCallOptions extends SenderOptions, Pick<ActorCallOptions
   readonly timeout?: number | undefined
   /** How long the reply is kept for the idempotency key. */
   readonly idempotencyTtl?: number | undefined
+  /** See `Idempotency.deadline`. */
+  readonly requestDeadline?: number | undefined
   /**
    * Whether the client generated the idempotency key itself and this is its first attempt. If so, no reply is stored
    * for a call that changes nothing.
@@ -458,7 +460,7 @@ export class ActorGateway implements ActorsWithRuns {
       throw actorErrors.bad_argument({ name: 'idempotencyKey', expected: `1 to ${idempotencyKeyCharsMax} characters` })
     }
     const retainMs = checkInteger(idempotencyTtl, 'idempotencyTtl', 1, receiptMsMax)
-    return { key, retainMs, isAutomatic, isSecret: isSecretKey }
+    return { key, retainMs, deadline: options.requestDeadline, isAutomatic, isSecret: isSecretKey }
   }
 
   #timeoutMsOf(type: string): number {

@@ -14,6 +14,8 @@ export interface ActorName {
 export interface Idempotency {
   readonly key: string
   readonly retainMs: number
+  /** From this time on, a shard refuses the call unless it has its receipt. */
+  readonly deadline?: number | undefined
   /**
    * Whether the client generated the key and this is its first attempt. If so, no reply is stored for a call that
    * changes nothing. A retry must omit this flag: otherwise the retry could report that nothing changed, and the

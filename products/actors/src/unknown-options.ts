@@ -4,7 +4,16 @@ import { checkOptionNames } from '@orbitkv/store/typed-codec'
 import { actorOptionNames } from './api/option-names.ts'
 
 /** The HTTP routes pass these through the same methods. Applications do not, so no warning lists them. */
-const routeNames = new Set(['user', 'connection', 'visitor', 'isAutomaticKey', 'isSecretKey', 'after', 'requestJob'])
+const routeNames = new Set([
+  'user',
+  'connection',
+  'visitor',
+  'isAutomaticKey',
+  'isSecretKey',
+  'after',
+  'requestJob',
+  'requestDeadline',
+])
 
 /** Returns `options`. */
 export function checked<Options>(options: Options, call: keyof typeof actorOptionNames): Options {

@@ -6,8 +6,8 @@
 import { hasCode, type OrbitError } from '@orbitkv/base'
 import { ByteWriter, type PackedOperation, type PackedOutcome, type PackedWrite, writeOperation } from '@orbitkv/wire'
 import type { Sending } from './batcher.ts'
+import type { Delivery } from './delivery.ts'
 import { type Operation, toBytes, toLatin1 } from './encoding.ts'
-import { isUnsupported } from './errors.ts'
 import { hashOf } from './key-turns.ts'
 import { batchWeightMax, partWeight, revisionWeight } from './limits.ts'
 import { slotOfKey } from './nodes.ts'
@@ -27,7 +27,7 @@ export interface AtomicWrite extends PackedWrite<Bytes> {
 interface Names {
   /** The name by which a later write can follow this one. */
   readonly name?: string | undefined
-  readonly idempotencyKey?: string | undefined
+  readonly delivery?: Delivery
 }
 
 /** Commits a batch or transaction, after this client's earlier writes of its keys. */
@@ -53,18 +53,18 @@ export function writeAtomically(
   if (weight !== undefined && other === undefined && transport.retriesWrites)
     return sendShared(remote, write, options, { weight, last, hashes: kind === 'batch' ? hashes : [] })
   // Batches across shards wait for each other's locks anyway.
-  const isNamed = kind === 'batch' && transport.nodes.checksOrder && isOnOneShard(remote, write)
+  const isNamed = kind === 'batch' && isOnOneShard(remote, write)
   const name = isNamed ? transport.uniqueName() : undefined
-  // A batch that is sent again in its turn must keep its idempotency key.
-  const idempotencyKey = transport.idempotencyKey(options)
+  // A batch that is sent again in its turn is still the same write.
+  const delivery = transport.deliveryOf(options)
   const send = (given: WriteOptions, after?: string[]): Promise<PackedOutcome> =>
-    sendAlone(remote, { ...write, after }, given, { name, idempotencyKey })
+    sendAlone(remote, { ...write, after }, given, { name, delivery })
   return turns.run(kind, hashes, send, options, timeoutMs, { name })
 }
 
 /** The weight of a write that can share a request, or undefined for any other. */
 export function sharedWeightOf(remote: Remote, write: AtomicWrite, options: WriteOptions): number | undefined {
-  if (!remote.transport.takesAllOperations || options.idempotencyKey !== undefined) return undefined
+  if (options.idempotencyKey !== undefined) return undefined
   let weight = write.indexWeight ?? 0
   for (const { key, scan } of write.conditions) weight += scan ? Infinity : partWeight + key.length
   for (const { key, value } of write.operations) weight += partWeight + key.length + (value?.length ?? 0)
@@ -94,26 +94,14 @@ export async function sendAlone(
   remote: Remote,
   write: AtomicWrite,
   options: WriteOptions,
-  { name, idempotencyKey = remote.transport.idempotencyKey(options) }: Names = {},
+  { name, delivery }: Names = {},
 ): Promise<PackedOutcome> {
-  const { transport } = remote
-  const { operations } = write
-  if (operations.some(({ keyspace }) => keyspace !== undefined)) transport.requireUpgraded('a typed keyspace')
-  const headers = { ...(name && { 'orbit-write': name }), ...(idempotencyKey && { 'idempotency-key': idempotencyKey }) }
-  const send = async (body: object): Promise<PackedOutcome> => ({
-    ...(await transport.write<PackedOutcome>(
-      { method: 'POST', path: '/v1/txn', key: operations[0]?.key, body, headers },
-      options,
-    )),
-    failedCondition: -1,
-  })
-  const sendJson = async (): Promise<PackedOutcome> => send((await transport.loadQueries()).jsonWriteOf(write))
+  const body = new ByteWriter()
+  writeOperation(body, 0, { op: 'write', key: '', write })
+  const headers = name === undefined ? {} : { 'orbit-write': name }
+  const call = { method: 'POST', path: '/v1/txn', key: write.operations[0]?.key, body, headers } as const
   try {
-    if (!transport.takesAllOperations) return await sendJson()
-    const body = new ByteWriter()
-    writeOperation(body, 0, { op: 'write', key: '', write })
-    // The JSON form also has the errors that name the limits of a write.
-    return await send(body).catch((error) => (isUnsupported(error) ? sendJson() : Promise.reject(error)))
+    return { ...(await remote.transport.write<PackedOutcome>(call, options, delivery)), failedCondition: -1 }
   } catch (error) {
     const { index, found } = (error as OrbitError)?.details ?? {}
     if (!hasCode(error, 'kv.condition_failed') || write.conditions[Number(index)] === undefined) throw error

@@ -2,15 +2,15 @@
  * Sends independent operations in one request. Each has its own result, and a retry resends only the operations that have no
  * result yet.
  *
- * Invariant: once a write may have been executed, every retry of it is deduplicated in the same way. A packed request uses
- * the batch's lane and sequence number (see batcher.ts). The JSON route, which every server version has, uses
- * the write's idempotency key.
+ * Invariant: once a write may have been executed, every retry of it is recognized in the same way: by the caller's idempotency key,
+ * or else by the batch's lane and sequence number (see batcher.ts). It gets another number only if no copy of it can run.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { assert } from '@orbitkv/base'
 import { portableClock as clock, type Timer } from '@orbitkv/runtime/portable'
 import {
   ByteWriter,
+  deadlineHeader,
   type OperationsHead,
   type PackedOperation,
   type PackedResult,
@@ -22,8 +22,9 @@ import {
   writeOperation,
 } from '@orbitkv/wire'
 import type { Request, Response } from './channel.ts'
-import { bytesFrom, encodeQuery, type NamedKeyspace } from './encoding.ts'
-import { clientErrors, type ErrorBody, isUnsupported, ServerError } from './errors.ts'
+import { Delivery } from './delivery.ts'
+import { bytesFrom, encodeQuery } from './encoding.ts'
+import { clientErrors, type ErrorBody, isOfWholeRequest, needsRegrouping, ServerError } from './errors.ts'
 import { pausedMin, pausedPlainMax } from './limits.ts'
 import { type Attempt, mayHaveRun, retry, wasNotRun } from './retry.ts'
 import { isStrong, type Transport } from './transport.ts'
@@ -34,11 +35,7 @@ export interface BatchOptions {
   readonly kind: 'get' | 'first get' | 'scan' | 'write'
   /** Whether the caller gave each write an idempotency key. */
   readonly hasKeys: boolean
-  /** Whether the server takes only version 1 of the bodies, whose operations name no keyspace and have no keys. */
-  readonly isOfVersion1: boolean
   readonly query: Query
-  /** In version 1, the keyspace of all operations. */
-  readonly keyspace: NamedKeyspace | undefined
   readonly timeoutMs: number
   readonly traceparent: string | undefined
 }
@@ -49,10 +46,9 @@ export interface Caller {
   resolve(result: never): void
   reject(error: unknown): void
   readonly decode: ((result: never) => unknown) | undefined
-  /** Makes the call with requests of its own. An operation needs this if `/v1/batch` has no form for it. */
+  /** Makes the call in another way, if its shard cannot run it as an operation of a batch. */
   readonly alone: (() => Promise<unknown>) | undefined
   readonly signal: AbortSignal | undefined
-  idempotencyKey: string | undefined
   onAbort?: () => void
   /** Enforces the caller's timeout, if that of the batch does not. */
   timer?: Timer
@@ -69,7 +65,8 @@ export class Batch {
   readonly #offsets: number[] = []
   /** The callers by operation index. An entry is undefined once its operation has a result. */
   readonly #callers: (Caller | undefined)[] = []
-  #isPacked = false
+  /** Undefined unless a shard can recognize a repetition of the operations. */
+  #delivery: Delivery | undefined
   /** The request that the shard must have run before this one. */
   #after: string | undefined
   /**
@@ -114,36 +111,47 @@ export class Batch {
    * callers resume.
    */
   send(onEnd?: (hasReply: boolean) => void, after?: string): Promise<void> {
-    const { hasKeys, isOfVersion1 } = this.options
-    this.#isPacked = this.#transport.isUpgraded && !(hasKeys && isOfVersion1)
     this.#after = after
-    return this.#retry(onEnd)
+    return this.#retry(0, this.size, onEnd)
   }
 
-  /** Sends the open operations in the forms that every server takes, after a refusal that `isUnsupported` knows. */
-  async sendUnpacked(): Promise<void> {
-    this.#isPacked = false
-    this.#transport.rediscover()
-    const open = this.#openIndexes()
-    if (!open.some((index) => this.#callers[index]?.alone)) return this.#retry()
-    const sent: Promise<unknown>[] = []
-    for (const index of open) {
-      const result = this.#callers[index]?.alone?.() ?? this.#retry(undefined, index)
-      const settled = result.then(
-        (value) => this.#take(index)?.resolve(value as never),
-        (error) => this.fail(error, [index]),
-      )
-      if (this.options.kind === 'write') await settled
-      sent.push(settled)
+  /**
+   * Handles a failure of the operations from `start` to `end`. If the server has refused them only as a group, it sends them again in
+   * two halves, one after the other. `nextSequence` returns a new sequence number on the batch's lane.
+   */
+  async recover(error: unknown, nextSequence: () => string | undefined, start = 0, end = this.size): Promise<void> {
+    const open = this.#openIndexes(start, end)
+    if (open.length === 0) return
+    const mustRegroup = needsRegrouping(error)
+    if (mustRegroup) this.#transport.rediscover()
+    if (end - start > 1 && (mustRegroup || isOfWholeRequest(error))) {
+      assert(mustRegroup || this.#delivery?.doubt === undefined, 'a write in doubt keeps its sequence number')
+      const middle = open[(open.length - 1) >> 1] + 1
+      for (const [from, to] of [
+        [open[0], middle],
+        [middle, open.at(-1)! + 1],
+      ]) {
+        this.sequence = nextSequence()
+        this.#delivery = undefined
+        await this.#retry(from, to).catch((other) => this.recover(other, nextSequence, from, to))
+      }
+      return
     }
-    await Promise.all(sent)
+    const alone = mustRegroup ? this.#callers[start]?.alone : undefined
+    if (alone === undefined) return this.fail(error, open)
+    await alone().then(
+      (value) => this.#take(start)?.resolve(value as never),
+      (other) => this.fail(other, open),
+    )
   }
 
-  #retry(onEnd?: (hasReply: boolean) => void, only?: number): Promise<void> {
+  #retry(start: number, end: number, onEnd?: (hasReply: boolean) => void): Promise<void> {
     const { kind, hasKeys, timeoutMs } = this.options
-    const isRepeatable = kind !== 'write' || hasKeys || this.#transport.retriesWrites
-    const attemptOf = (attempt: Attempt): Promise<void> => this.#attempt(attempt, isRepeatable, onEnd, only)
-    return retry(attemptOf, { timeoutMs, isRepeatable, signal: undefined })
+    if (hasKeys || this.sequence !== undefined) this.#delivery ??= new Delivery()
+    const delivery = this.#delivery
+    const isRepeatable = kind !== 'write' || delivery !== undefined
+    const attemptOf = (attempt: Attempt): Promise<void> => this.#attempt(attempt, isRepeatable, onEnd, start, end)
+    return retry(attemptOf, { timeoutMs, isRepeatable, delivery })
   }
 
   /**
@@ -154,11 +162,12 @@ export class Batch {
     attempt: Attempt,
     isRepeatable: boolean,
     onEnd: ((hasReply: boolean) => void) | undefined,
-    only: number | undefined,
+    start: number,
+    end: number,
   ): Promise<void> {
     let hasReply = false
-    for (let open = this.#openIndexes(only); open.length > 0; open = this.#openIndexes(only)) {
-      const results = await (this.#isPacked ? this.#sendPacked(open, attempt) : this.#sendJson(open, attempt))
+    for (let open = this.#openIndexes(start, end); open.length > 0; open = this.#openIndexes(start, end)) {
+      const results = await this.#send(open, attempt)
       if (results.length !== open.length) throw clientErrors.bad_reply({ status: 200 })
       hasReply = true
       let failure: ServerError | undefined
@@ -183,11 +192,11 @@ export class Batch {
         else if (error.code === 'engine.cold' && !this.#hasColdReads) hasColdReads = true
         else if (error.code !== 'kv.reply_too_large') {
           const refusal = new ServerError(error)
-          const isOfRequest = /^kv\.(condition_failed|spans_shards|long_counter)$/.test(error.code)
-          // A refusal says nothing about an earlier attempt, so such a write must not be sent in another form.
+          const isOfRequest = error.code === 'kv.condition_failed' || needsRegrouping(refusal)
+          // A refusal says nothing about an earlier attempt, so such a write must not be regrouped.
           if ((isRepeatable && mayHaveRun(refusal)) || (attempt.isInDoubt && wasNotRun(refusal))) failure = refusal
           else if (wasNotRun(refusal) || isOfRequest) failure ??= refusal
-          else this.#take(open[at]!)?.reject(refusal)
+          else this.#take(open[at]!)?.reject(this.#delivery?.reported(refusal) ?? refusal)
         }
       }
       this.#hasColdReads ||= hasColdReads
@@ -196,60 +205,35 @@ export class Batch {
     onEnd?.(hasReply)
   }
 
-  async #sendPacked(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
-    const transport = this.#transport
-    const { kind, timeoutMs } = this.options
-    const ifCached = kind !== 'write' && !this.#hasColdReads && open.length > 1
-    const request = this.#packedRequest(this.#bodyOf(open), ifCached)
-    try {
-      return await transport.send(request, attempt, { slot: this.#slot, decode: resultsIn, failureIn })
-    } catch (error) {
-      // The server has been replaced by a version that has neither the packed routes nor lanes.
-      if (kind !== 'scan' && hasCode(error, 'http.no_such_route')) transport.isUpgraded = false
-      if (kind !== 'write' || !attempt.isInDoubt || !isUnsupported(error)) throw error
-      throw clientErrors.timeout({ timeoutMs, reason: 'the server was downgraded' })
-    }
+  #send(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
+    const ifCached = this.options.kind !== 'write' && !this.#hasColdReads && open.length > 1
+    const request = this.#requestOf(this.#bodyOf(open), ifCached)
+    return this.#transport.send(request, attempt, { slot: this.#slot, decode: resultsIn, failureIn })
   }
 
-  #packedRequest(body: Uint8Array, ifCached: boolean): Request {
-    const { kind, query, keyspace, traceparent } = this.options
+  #requestOf(body: Uint8Array, ifCached: boolean): Request {
+    const { kind, query, timeoutMs, traceparent } = this.options
     const after = this.#after
     const { sequence } = this
     const { timeout, idempotencyTtl } = query
+    const deadline = this.#delivery && this.#transport.deadlineOf(this.#delivery, this.#slot, timeoutMs)
     const path = kind === 'write' ? packedWritePath : kind === 'scan' ? packedScanPath : packedReadPath
-    const headers: Request['headers'] = sequence === undefined ? {} : { [sequenceHeader]: sequence }
-    if (isStrong(query) && (keyspace ?? after ?? traceparent ?? query.snapshot ?? query.ack) === undefined) {
+    const headers: Record<string, string> = sequence === undefined ? {} : { [sequenceHeader]: sequence }
+    if (deadline !== undefined) headers[deadlineHeader] = `${deadline}`
+    if (isStrong(query) && (after ?? traceparent ?? query.snapshot ?? query.ack) === undefined) {
       const read = kind === 'scan' ? kind : 'read'
       const operations: OperationsHead = {
         kind: kind === 'write' ? kind : ifCached ? `cached-${read}` : read,
         timeout: Number(timeout),
         idempotencyTtl: Number(idempotencyTtl ?? 0),
         sequence: sequence ?? '',
+        deadline,
       }
       const url = path + encodeQuery({ timeout, idempotencyTtl, ifCached: ifCached || undefined })
       return { method: 'POST', url, headers, body, operations }
     }
-    const all = {
-      ...query,
-      after,
-      ifCached: ifCached || undefined,
-      keyspace: keyspace?.name,
-      keyCodec: keyspace?.keyCodec,
-    }
+    const all = { ...query, after, ifCached: ifCached || undefined }
     return { ...this.#transport.toRequest({ method: 'POST', path, query: all, headers }, traceparent), body }
-  }
-
-  async #sendJson(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
-    const transport = this.#transport
-    const callers = open.map((index) => this.#callers[index]!)
-    const { jsonBatchOf, jsonResultsIn } = await transport.loadQueries()
-    const request = jsonBatchOf(
-      transport,
-      this.options,
-      callers,
-      open.map((index) => this.#bodyOf([index])),
-    )
-    return transport.send(request, attempt, { slot: this.#slot, decode: jsonResultsIn, failureIn })
   }
 
   #bodyOf(open: readonly number[]): Uint8Array {
@@ -259,10 +243,9 @@ export class Batch {
     return body.written()
   }
 
-  #openIndexes(only?: number): number[] {
+  #openIndexes(start = 0, end = this.size): number[] {
     const open: number[] = []
-    for (let index = 0; index < this.size; index++)
-      if (this.#callers[index] !== undefined && (only ?? index) === index) open.push(index)
+    for (let index = start; index < end; index++) if (this.#callers[index] !== undefined) open.push(index)
     return open
   }
 

@@ -5,11 +5,12 @@
  * a follower: a batch that follows the earlier write's turn (key-turns.ts). The writes of a follower may differ in their timeouts.
  */
 
+import { assert } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { type PackedOperation, packedOperationsMax } from '@orbitkv/wire'
 import { Batch, type BatchOptions, type Caller } from './batch.ts'
 import { checkBytes, checkOptions } from './encoding.ts'
-import { isUnsupported } from './errors.ts'
+import { needsRegrouping } from './errors.ts'
 import { hashOf, type KeyTurns, Turn } from './key-turns.ts'
 import { batchWeightMax } from './limits.ts'
 import { slotOfKey } from './nodes.ts'
@@ -69,8 +70,8 @@ class BatchTurn extends Turn {
 
 /** The options that all writes of a request share. With the trace, the traced writes of one key would each need a request. */
 function sharedOptionsOf(group: Group): string {
-  const { keyspace, hasKeys, isOfVersion1, query } = group.options
-  group.sharedOptions ??= JSON.stringify([keyspace, hasKeys, isOfVersion1, query.ack])
+  const { hasKeys, query } = group.options
+  group.sharedOptions ??= JSON.stringify([hasKeys, query.ack])
   return group.sharedOptions
 }
 
@@ -109,7 +110,7 @@ export class Batcher {
       if (op === 'put') checkBytes(value, 'value')
       signal?.throwIfAborted()
       const group = this.#groupFor(operation, sending.snapshot, options)
-      const { kind, hasKeys, isOfVersion1, timeoutMs } = group.options
+      const { kind, hasKeys, timeoutMs } = group.options
       const idempotencyKey = hasKeys ? transport.idempotencyKey(options) : undefined
       transport.beginCall()
       const hash = kind === 'write' && write === undefined ? hashOf(keyspace, key) : undefined
@@ -117,9 +118,9 @@ export class Batcher {
       const last = hash === undefined ? sending.last : this.#turns.last.get(hash)
       const turn = this.#turnFor(group, write?.operations[0].key ?? key, weight, last, sending.isFirst)
       const { batch } = turn
-      const caller: Caller = { operation, resolve, reject, decode, alone, idempotencyKey, signal }
-      const fields = isOfVersion1 ? keyspace && { keyspace: undefined } : hasKeys && { idempotencyKey }
-      batch.add(fields ? { ...operation, ...fields } : operation, caller)
+      const caller: Caller = { operation, resolve, reject, decode, alone, signal }
+      assert(batch.size === 0 || turn.weight !== Infinity, 'nothing joins a batch that has been sent')
+      batch.add(hasKeys ? { ...operation, idempotencyKey } : operation, caller)
       turn.weight += weight
       if (hash !== undefined) turn.claim(hash)
       else for (const written of sending.hashes ?? []) turn.claim(written)
@@ -138,21 +139,16 @@ export class Batcher {
     const { timeout, consistency, session, ack, idempotencyKey, at, durability } = options
     // A request belongs to one trace, so traced operations share a batch only with those of the same span.
     const traceparent = transport.traceparent()
-    if (operation.keyspace !== undefined) transport.requireUpgraded('a typed keyspace')
-    const isOfVersion1 = !transport.takesAllOperations
-    const keyspace = isOfVersion1 ? operation.keyspace : undefined
     const hasDefaults =
       (traceparent ?? timeout ?? session ?? ack ?? idempotencyKey ?? at ?? durability) === undefined &&
       transport.isDefault(consistency)
-    let name: string = kind
-    if (isOfVersion1 || snapshot !== undefined)
-      name += `${+isOfVersion1} ${snapshot} ${keyspace?.name.length} ${keyspace?.name}${keyspace?.keyCodec}`
+    let name = snapshot === undefined ? kind : `${kind} ${snapshot}`
     const known = hasDefaults ? this.#groups.get(name) : undefined
     if (known !== undefined) return known
     const query = kind === 'write' ? transport.writeQuery(options) : transport.readQuery(options, snapshot)
     const hasKeys = kind === 'write' && idempotencyKey !== undefined
     const timeoutMs = transport.timeoutOf(options)
-    const batchOptions: BatchOptions = { kind, hasKeys, isOfVersion1, query, keyspace, timeoutMs, traceparent }
+    const batchOptions: BatchOptions = { kind, hasKeys, query, timeoutMs, traceparent }
     if (!hasDefaults) name = JSON.stringify(batchOptions)
     const group = this.#groups.get(name) ?? { options: batchOptions, batches: [] }
     if (this.#groups.size === 0) clock.defer(this.#flush)
@@ -195,24 +191,23 @@ export class Batcher {
   }
 
   async #start(turn: BatchTurn): Promise<void> {
-    const { id, nodes, retriesWrites } = this.#transport
+    const { id, retriesWrites } = this.#transport
     const { batch } = turn
     const { kind, hasKeys } = batch.options
     // By its lane and sequence number, the server recognizes a retried batch of writes.
     const lane =
       kind === 'write' && !hasKeys && retriesWrites ? (this.#freeLanes.pop() ?? this.#laneCount++) : undefined
-    const mayBeEarly = !hasKeys && nodes.checksOrder
-    if (lane !== undefined) batch.sequence = `${id}.${lane}.${++this.#sequence}`
-    if (mayBeEarly) turn.name = batch.sequence
+    const nextSequence = (): string | undefined => (lane === undefined ? lane : `${id}.${lane}.${++this.#sequence}`)
+    batch.sequence = nextSequence()
+    turn.name = batch.sequence
     try {
-      await turn.run(mayBeEarly, (after) => {
+      await turn.run(!hasKeys, (after) => {
         turn.weight = Infinity
         return batch.send((hasReply) => turn.end(hasReply), after?.[0])
       })
     } catch (error) {
-      if (isUnsupported(error)) await batch.sendUnpacked().catch((other) => batch.fail(other))
-      else batch.fail(error)
-      turn.end(isUnsupported(error))
+      await batch.recover(error, nextSequence)
+      turn.end(needsRegrouping(error))
     }
     if (lane !== undefined) this.#freeLanes.push(lane)
   }

@@ -75,8 +75,6 @@ export function createClientWith(platform: Platform): CreateClient {
       options,
       loadQueries,
     )
-    // The first call discovers the nodes, and corrects this if they are old.
-    transport.isUpgraded = transport.takesAllOperations = true
     return new RemoteClient(transport)
   }
 }
@@ -207,10 +205,8 @@ class RemoteClient extends RemoteWriter implements Client {
 
 /** A retried request issues a second token, which is harmless because nobody receives the first. */
 function remoteTokens(transport: Transport): Tokens {
-  const post = async <Reply>(path: string, body: object, options?: CallOptions): Promise<Reply> => {
-    transport.requireUpgraded('a token')
-    return transport.call({ method: 'POST', path, body }, options)
-  }
+  const post = <Reply>(path: string, body: object, options?: CallOptions): Promise<Reply> =>
+    transport.call({ method: 'POST', path, body }, options)
   return {
     async issue(rules, options = {}) {
       checkNames(options, 'tokens.issue')

@@ -4,15 +4,18 @@
 
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { utf8 } from '@orbitkv/codecs'
 import { type ClusterNode, fields, route } from '@orbitkv/http'
 import { collect, openShards, serve, textOf, until } from '@orbitkv/http/suite'
 import { routingErrors } from '@orbitkv/routing'
 import * as v from 'valibot'
 import { clientOf, proxyTo, testBoth } from './client-suite.ts'
+import { createClient } from './index.ts'
 
 const slowCall = { method: 'POST', path: '/v1/slow' } as const
 
@@ -177,23 +180,19 @@ test('an idle client lets its program exit, and a busy one does not', async (t) 
   assert.equal(stdout, '1\n')
 })
 
-test('until every node is upgraded, what older ones lack is refused by both sides', async (t) => {
-  const shards = await openShards(t)
-  shards.router.clusterVersion = 1
-  const { url, send } = await serve(t, shards)
-  const db = await clientOf(t, url)
-  await assert.rejects(db.keyspace('k', { key: utf8, value: utf8 }).put('a', ''), { code: 'client.unsupported' })
-  await assert.rejects(db.tokens.issue([]), { code: 'client.unsupported' })
-  const operations = [{ op: 'put', key: 'a', value: '', keyspace: { name: 'k' } }]
-  for (const [line, body] of [
-    ['POST /v1/txn', { operations }],
-    ['POST /v1/batch', { operations }],
-    ['POST /v1/tokens', { rules: [] }],
-    ['POST /v1/packed/write', ''],
-    ['GET /v1/kv?keyspace=k'],
-  ] as const) {
-    assert.equal((await send(line, body)).status, 503, line)
-  }
+test('a server before 0.10.0 gets one clear error, from connect and from the first call of a lazy client', async (t) => {
+  const server = createServer(({ url }, response) => {
+    const error = { status: 404, code: 'http.no_such_route', message: 'no such route', retry: 'no', details: {} }
+    const isKnown = url === '/v1/cluster'
+    response.writeHead(isKnown ? 200 : 404).end(JSON.stringify(isKnown ? { nodes: [], clusterVersion: 7 } : { error }))
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  t.after(() => server.close().closeAllConnections())
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const refusal = { code: 'client.unsupported', message: /release 0\.10\.0 or later/ }
+  await assert.rejects(clientOf(t, url), refusal)
+  await using lazy = createClient(url, { transport: 'http' })
+  await assert.rejects(lazy.put('a', ''), refusal)
 })
 
 /** Starts three nodes. Node n1 leads the shard that owns key `b`, and n2 leads the shard that owns key `a`. */

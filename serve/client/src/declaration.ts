@@ -1,9 +1,7 @@
 /** What a client has declared of one typed keyspace. The code that uses its indexes is loaded on first use. */
 
-import { hasCode } from '@orbitkv/base'
 import { checkValueCodec, type KeyspaceDefinition } from '@orbitkv/store/typed-rules'
 import type { NamedKeyspace } from './encoding.ts'
-import { clientErrors } from './errors.ts'
 import { describeMsMax } from './limits.ts'
 import type { Description } from './queries/remote-indexes.ts'
 import type { Remote } from './reader.ts'
@@ -33,12 +31,7 @@ export class Declaration {
   /** Asks every shard to describe the keyspace, or to act on its indexes. */
   async send(request: object, options: ReadOptions): Promise<Description> {
     const body = { ...request, keyspace: this.keyspace }
-    try {
-      return await this.remote.transport.read({ method: 'POST', path: '/v1/keyspace', body }, options)
-    } catch (error) {
-      if (!hasCode(error, 'http.no_such_route')) throw error
-      throw clientErrors.unsupported({ what: 'an index', needs: 'a newer server on every node' }, error)
-    }
+    return this.remote.transport.read({ method: 'POST', path: '/v1/keyspace', body }, options)
   }
 
   /**

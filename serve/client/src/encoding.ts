@@ -16,8 +16,6 @@ export interface JsonEntry extends Pick<Entry, 'revision' | 'expiresAt' | 'time'
   readonly key: JsonBytes
   readonly value?: JsonBytes
   readonly type: string
-  /** In an index, where the record's key starts in `key`. */
-  readonly keyOffset?: number
 }
 
 export interface NamedKeyspace {
@@ -45,6 +43,11 @@ export function checkInteger(
 ): void {
   if (value === undefined || (Number.isInteger(value) && value >= min && value <= max)) return
   throw clientErrors.bad_argument({ name, expected: `an integer from ${min} to ${max}` })
+}
+
+export function checkChoice(name: string, value: unknown, choices: readonly unknown[]): void {
+  if (value !== undefined && !choices.includes(value))
+    throw clientErrors.bad_argument({ name, expected: choices.join(' or ') })
 }
 
 export function checkOptions(options: CallOptions): void {

@@ -39,14 +39,12 @@ export class ServerError extends OrbitError {
   }
 }
 
-/**
- * Whether a server has refused a request in this form, and has run none of its open operations. It may be older, or part of a cluster that is
- * not upgraded. Its limit on a body may be low, a split may have moved some keys of the request, or a counter may be too
- * long for its shard.
- */
-export function isUnsupported(error: unknown): boolean {
-  return (
-    error instanceof ServerError &&
-    /\.(malformed|bad_request|no_such_route|body_too_large|spans_shards|long_counter)$/.test(error.code)
-  )
+/** Whether a server has refused a whole body because of its size or of one operation. It says nothing about other copies of it. */
+export function isOfWholeRequest(error: unknown): boolean {
+  return error instanceof ServerError && /\.(malformed|bad_request|body_too_large)$/.test(error.code)
+}
+
+/** Whether no copy of a request can run its open writes, because a split has moved keys or a counter is too long for its shard. */
+export function needsRegrouping(error: unknown): boolean {
+  return error instanceof ServerError && /^kv\.(spans_shards|long_counter)$/.test(error.code)
 }

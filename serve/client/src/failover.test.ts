@@ -110,40 +110,33 @@ testBoth('a lagging follower serves only eventual reads; promoted, it honours re
 })
 
 for (const seed of seedsFor('client-lanes', { kept: [1], fresh: 0 })) {
-  for (const clusterVersion of [1, 2]) {
-    testBoth(
-      `with cut connections, each write applies once at cluster version ${clusterVersion}, seed ${seed}`,
-      async (t) => {
-        const shards = await openShards(t, 2)
-        shards.router.clusterVersion = clusterVersion
-        const server = await serve(t, shards)
-        const proxy = await proxyTo(t, server)
-        const [db, observer] = [await clientOf(t, proxy.url), await clientOf(t, server.url)]
-        const random = new Random(seed)
-        const watch = observer.watch()
-        await watch.ready
-        proxy.fate = () => (random.below(6) === 0 ? 'cut' : 'pass')
-        const write = async (key: string): Promise<void> => {
-          for (let round = 0; round < 5; round++) {
-            const revision = await db.put(key, '', { ifAbsent: true })
-            await assert.rejects(db.put(key, '', { ifAbsent: true }), { code: 'store.conflict' })
-            await db.put(key, '', { ifRevision: revision })
-            await db.put(key, '')
-            assert.equal(await db.delete(key), true)
-          }
-        }
-        await Promise.all([...'abcdefgh'].map(write))
-        await observer.batch().put('a', 'end').put('b', 'end').commit()
-        const values = (await collect(watch, 8 * 5 * 4 + 2)).map(({ value }) => textOf(value))
-        assert.equal(values.filter((value) => value === 'end').length, 2)
-        const countIn = (keyspace: number): number =>
-          shards.stores.reduce((sum, { owner }) => sum + owner.count(keyspace), 0)
-        const [receipts, lanes] = [countIn(288), countIn(294)]
-        if (clusterVersion === 1) assert.deepEqual([receipts, lanes], [8 * 5 * 5 + 1, 0])
-        else assert.ok(receipts === 1 && lanes <= 2 * 8, `${receipts} receipts and ${lanes} lane records`)
-      },
-    )
-  }
+  testBoth(`with cut connections, each write applies once, seed ${seed}`, async (t) => {
+    const shards = await openShards(t, 2)
+    const server = await serve(t, shards)
+    const proxy = await proxyTo(t, server)
+    const [db, observer] = [await clientOf(t, proxy.url), await clientOf(t, server.url)]
+    const random = new Random(seed)
+    const watch = observer.watch()
+    await watch.ready
+    proxy.fate = () => (random.below(6) === 0 ? 'cut' : 'pass')
+    const write = async (key: string): Promise<void> => {
+      for (let round = 0; round < 5; round++) {
+        const revision = await db.put(key, '', { ifAbsent: true })
+        await assert.rejects(db.put(key, '', { ifAbsent: true }), { code: 'store.conflict' })
+        await db.put(key, '', { ifRevision: revision })
+        await db.put(key, '')
+        assert.equal(await db.delete(key), true)
+      }
+    }
+    await Promise.all([...'abcdefgh'].map(write))
+    await observer.batch().put('a', 'end').put('b', 'end').commit()
+    const values = (await collect(watch, 8 * 5 * 4 + 2)).map(({ value }) => textOf(value))
+    assert.equal(values.filter((value) => value === 'end').length, 2)
+    const countIn = (keyspace: number): number =>
+      shards.stores.reduce((sum, { owner }) => sum + owner.count(keyspace), 0)
+    const [receipts, lanes] = [countIn(288), countIn(294)]
+    assert.ok(receipts === 1 && lanes <= 2 * 8, `${receipts} receipts and ${lanes} lane records`)
+  })
 }
 
 testBoth('a client reports a lost session once, and one that drops the zero of its token reads on', async (t) => {

@@ -13,10 +13,10 @@
  * cause a needless wait at worst.
  */
 
-import { hasCode, raceAbort } from '@orbitkv/base'
+import { assert, hasCode, raceAbort } from '@orbitkv/base'
 import { awaited, portableClock as clock, type Timer } from '@orbitkv/runtime/portable'
 import { type NamedKeyspace, toBytes } from './encoding.ts'
-import { clientErrors, isUnsupported } from './errors.ts'
+import { clientErrors, isOfWholeRequest, needsRegrouping } from './errors.ts'
 import type { QueuedMerge } from './queries/merges.ts'
 import type { Bytes, CallOptions } from './types.ts'
 
@@ -81,7 +81,7 @@ export class Turn {
       try {
         if (after.length === earlier.length) return await this.#send(send, after)
       } catch (error) {
-        if (!hasCode(error, 'kv.condition_failed') && !isUnsupported(error)) throw error
+        if (!hasCode(error, 'kv.condition_failed') && !needsRegrouping(error) && !isOfWholeRequest(error)) throw error
         if (this.#state === sent) this.#state = waiting
       }
     }
@@ -133,6 +133,10 @@ export class Turn {
   }
 
   #send<Result>(send: (after?: string[]) => Promise<Result>, after?: string[]): Promise<Result> {
+    assert(
+      after !== undefined || this.#earlier.every((turn) => turn.#state === ended),
+      'a turn overtakes no earlier one',
+    )
     const result = send(after)
     this.#advance(sent)
     return result

@@ -213,17 +213,13 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
 
   async put(key: Key, value: Value, options: PutOptions & KeepExpiryOption = {}): Promise<number> {
     const [encodedKey, encoded] = this.#encode(key, value)
-    const { transport, batcher } = this.#remote
+    const { batcher } = this.#remote
     const ifRevision = checkPut(options, 'a typed put')
     const { ttl, lease } = options
     const keepExpiry = options.keepExpiry || undefined
     const keyspace = this.#keyspace
     const checking = this.codecChecked(true)
-    if (
-      checking === undefined &&
-      this.declaration.indexes.size === 0 &&
-      (!keepExpiry || transport.takesAllOperations)
-    ) {
+    if (checking === undefined && this.declaration.indexes.size === 0) {
       const operation = {
         op: 'put',
         keyspace,
@@ -313,7 +309,6 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       isPlain &&
       step !== undefined &&
       step.length < 32 &&
-      transport.takesAllOperations &&
       transport.hasRoom &&
       isFree &&
       this.codecChecked(true) === undefined
@@ -373,7 +368,6 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     refuseOption(options, 'idempotencyKey', 'each attempt of a merge is a different write')
     checkNames(options, 'merge')
     const bytes = bytesFrom(toBytes(this.codecs.key.encode(key), 'key'))
-    this.#remote.transport.requireUpgraded('a typed keyspace')
     return { handle: this, key, bytes, change, options } as QueuedMerge
   }
 

@@ -11,13 +11,13 @@ export const timeoutMsMax: number = 5 * minute
 export const callsMax = 200_000
 export const lostRevisionsMax = 1024
 export const discoveryIntervalMs: number = 10 * second
-/**
- * Extra time for which the server remembers a write for deduplication, in case a retry is delayed past its deadline.
- */
+/** A write's deadline lies this long after its timeout, for a shard whose time is not the one that the client has learned. */
 export const receiptMarginMs: number = 10 * second
 /** A transaction's default limit. Its first attempts back off, so that the later ones meet few rivals. */
 export const attemptsDefault = 100
 export const patientAttempts = 10
+/** The cluster version of release 0.10.0. */
+export const clusterVersionMin = 8
 export const backoffMsMin = 5
 export const backoffMsMax = 500
 export const patientBackoffMsMax = 5000
@@ -64,15 +64,11 @@ export const searchesMax = 5
 /** How long a transaction waits for a snapshot of all shards if it reads only some, since one of the others may be down. */
 export const optionalSnapshotMs = 1000
 export const pageEntriesMax = 1000
+/** The server's limit for one page. */
+export const scanEntriesMax = 10_000
 export const fixedScansMax = 3
 /** A step of a build ends with the record that reaches one of these limits. */
 export const stepEntriesMax = 500
 export const stepBytesMax: number = MiB
 export const buildPollMs = 10
 export const matchedBytesMax = 8_000_000
-
-// ---- The JSON forms
-
-/** Longer strings are sent as base64, whose size is predictable. JSON escapes can make a string six times as long. */
-export const plainCharsMax: number = 64 * 1024
-export const repeatedConditionsMax = 1000

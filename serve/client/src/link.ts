@@ -1,6 +1,6 @@
 /**
- * Chooses the channel to one node: its WebSocket if one is open, and otherwise HTTP. An older server or a proxy may
- * never accept a WebSocket.
+ * Chooses the channel to one node: its WebSocket if one is open, and otherwise HTTP. A proxy may never
+ * accept a WebSocket.
  */
 
 import { backoffMs } from '@orbitkv/base'

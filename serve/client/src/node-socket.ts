@@ -6,7 +6,7 @@
 import type { Socket as NetSocket } from 'node:net'
 import { messageOf, warnOnce } from '@orbitkv/base'
 import { realRandomUint32 } from '@orbitkv/runtime/portable'
-import { maskedFrame, subprotocol, subprotocolV2, subprotocolV3 } from '@orbitkv/wire'
+import { maskedFrame, subprotocol, subprotocolV3, subprotocolV4 } from '@orbitkv/wire'
 import type { ClientOptions, WebSocket as WsSocket } from 'ws'
 import type { Dialer, Socket, SocketEvents, SocketOptions } from './platform.ts'
 
@@ -47,7 +47,7 @@ function openWith(
   dialer?: Dialer,
 ): Socket {
   const headers = authorization === undefined ? {} : { authorization }
-  const socket = new WebSocket(url, [subprotocol, subprotocolV2, subprotocolV3], {
+  const socket = new WebSocket(url, [subprotocol, subprotocolV3, subprotocolV4], {
     ...(tls as ClientOptions),
     ...(dialer as ClientOptions),
     headers,

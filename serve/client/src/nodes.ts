@@ -9,16 +9,19 @@
 
 import { encodeTextInto, utf8BytesPerCharMax } from '@orbitkv/bytes/portable'
 import { slotOf } from '@orbitkv/routing/slots'
+import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import { Link, type LinkOptions } from './link.ts'
 import type { Bytes } from './types.ts'
 
-/** The reply of `/v1/cluster`. Older servers omit the leaders and the cluster version. */
+/** The reply of `/v1/cluster`. */
 export interface ClusterReply {
   readonly nodes: readonly { readonly id: string; readonly url: string }[]
   readonly slots?: readonly { readonly last: number; readonly leader?: string }[]
   readonly clusterVersion?: number
+  /** The node's clock, in Unix milliseconds. Release 0.10.0 omits it. */
+  readonly time?: number
   readonly id?: string
   readonly self?: string
 }
@@ -47,6 +50,9 @@ export class Nodes {
   readonly #probed = new Set<string>()
   #origins: readonly string[]
   #cluster = undiscovered
+  /** How far the nodes' clocks are ahead of this one, and how far the time of a slot range is if a shard has said so. */
+  #aheadMs = 0
+  readonly #aheadMsByRange = new Map<number, number>()
 
   constructor(seeds: readonly URL[], options: LinkOptions, probe: (link: Link) => Promise<ClusterReply>) {
     this.#origins = this.#seeds = [...new Set(seeds.map((url) => url.origin + url.pathname.replace(/\/$/, '')))]
@@ -55,13 +61,12 @@ export class Nodes {
     this.home = this.#linkTo(this.#seeds[0]!)
   }
 
-  get hasShards(): boolean {
-    return this.#cluster === undiscovered || (this.#cluster.slots?.length ?? 0) > 1
+  get isDiscovered(): boolean {
+    return this.#cluster !== undiscovered
   }
 
-  /** Whether a shard can refuse a write that has overtaken an earlier one. */
-  get checksOrder(): boolean {
-    return (this.#cluster.clusterVersion ?? 1) >= 7
+  get hasShards(): boolean {
+    return this.#cluster === undiscovered || (this.#cluster.slots?.length ?? 0) > 1
   }
 
   /** The index of the slot range that contains a slot. All keys of a range are on one shard. */
@@ -75,6 +80,15 @@ export class Nodes {
       else high = middle
     }
     return low
+  }
+
+  /** Estimates the time of a slot's shard. */
+  timeOf(slot = 0): number {
+    return Math.max(0, Math.floor(clock.now() + (this.#aheadMsByRange.get(this.rangeOf(slot)) ?? this.#aheadMs)))
+  }
+
+  noteTime(time: number, slot = 0): void {
+    this.#aheadMsByRange.set(this.rangeOf(slot), time - clock.now())
   }
 
   linkFor(slot: number | undefined): Link {
@@ -92,6 +106,8 @@ export class Nodes {
   update(source: Link, cluster: ClusterReply): void {
     const scheme = source.origin.slice(0, source.origin.indexOf('/'))
     const nodes = cluster.nodes.filter(({ url }) => url.startsWith(scheme))
+    if (cluster.slots?.length !== this.#cluster.slots?.length) this.#aheadMsByRange.clear()
+    if (cluster.time !== undefined) this.#aheadMs = cluster.time - clock.now()
     this.#cluster = { ...cluster, nodes }
     this.#origins = [...new Set([...this.#seeds, ...nodes.map(({ url }) => url)])]
     this.#probed.clear()

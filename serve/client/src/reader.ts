@@ -3,15 +3,15 @@
  * `getEntry` and `range`. `RemoteReader` sends the reads to the server.
  */
 
-import { hasCode, isBytes } from '@orbitkv/base'
+import { hasCode } from '@orbitkv/base'
 import type { RetryQueues } from '@orbitkv/store/typed-rules'
-import { type PackedEntry, type PackedOperation, sharedScanEntriesMax } from '@orbitkv/wire'
+import { boundNames, type PackedEntry, type PackedOperation, sharedScanEntriesMax } from '@orbitkv/wire'
 import type { Batcher } from './batcher.ts'
 import type { Declaration } from './declaration.ts'
-import { checkNames, type NamedKeyspace, toBytes } from './encoding.ts'
+import { checkBytes, checkChoice, checkInteger, checkNames, type NamedKeyspace, toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { KeyTurns } from './key-turns.ts'
-import { batchWeightMax, searchesMax } from './limits.ts'
+import { batchWeightMax, scanEntriesMax, searchesMax } from './limits.ts'
 import type { Transport } from './transport.ts'
 import type {
   ApiCall,
@@ -124,10 +124,7 @@ export class RemoteReader extends BaseReader {
 
   async page(options: RangeOptions = {}): Promise<Page<ReadBytes>> {
     this.#assertOpen?.()
-    const { transport } = this.remote
-    return await readPage(this.remote, this.scope, options, async (operation) =>
-      (await transport.loadQueries()).jsonPage(transport, operation, this.scope.snapshot, options),
-    )
+    return await readPage(this.remote, this.scope, options)
   }
 
   async *range(options: RangeOptions = {}): AsyncIterable<Entry<ReadBytes>> {
@@ -177,31 +174,25 @@ export class RemoteSnapshot extends RemoteReader implements Snapshot {
   }
 }
 
-/** Sends a scan, or calls `unpacked` if the scan or the server needs another form. */
 export function readPage<Result>(
   { transport, batcher }: Remote,
   { snapshot, keyspace, takesSnapshot }: Scope & Pick<PackedOperation, 'takesSnapshot'>,
   options: RangeOptions,
-  unpacked: (operation: PackedOperation<Bytes>) => Promise<Result>,
 ): Promise<Result> {
   const { prefix, gt, gte, lt, lte, reverse, limit = 100, keysOnly, cursor } = options
-  if (keyspace !== undefined) transport.requireUpgraded('a typed keyspace')
   checkNames(options, 'range')
   const index = keyspace?.index
   const scan = { prefix, gt, gte, lt, lte, reverse, limit, cursor, index }
   const operation = { op: 'scan', key: '', keyspace, keysOnly, takesSnapshot, scan } as const
-  const alone = (): Promise<Result> => unpacked(operation)
-  // The JSON route converts or refuses the arguments that have no packed form.
-  const isPackable =
-    [prefix, gt, gte, lt, lte].every((bound) => bound === undefined || typeof bound === 'string' || isBytes(bound)) &&
-    [reverse, keysOnly].every((flag) => flag === undefined || typeof flag === 'boolean') &&
-    limit >>> 0 === limit &&
-    (cursor === undefined || (typeof cursor === 'string' && cursor !== ''))
-  if (!transport.takesAllOperations || !isPackable) return alone()
+  for (const name of boundNames) if (scan[name] !== undefined) checkBytes(scan[name], name)
+  for (const [name, flag] of Object.entries({ reverse, keysOnly })) checkChoice(name, flag, [true, false])
+  checkInteger('limit', limit, 1, scanEntriesMax)
+  if (cursor !== undefined && (typeof cursor !== 'string' || cursor === ''))
+    throw clientErrors.bad_argument({ name: 'cursor', expected: 'that of the previous page' })
   // Scans that share a request go to every shard, which a range of one hash tag need not depend on.
   const isShared = !takesSnapshot && cursor === undefined && (index !== undefined || !transport.nodes.hasShards)
   const weight = isShared ? (limit * batchWeightMax) / sharedScanEntriesMax : Infinity
-  return batcher.run(operation, options, { snapshot, alone, weight })
+  return batcher.run(operation, options, { snapshot, weight })
 }
 
 /** The batcher copies each key and value out of its reply, so none is in shared memory. */

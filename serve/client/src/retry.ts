@@ -5,8 +5,9 @@
  * on, the call never fails with an error that says that the request was not executed.
  */
 
-import { backoffMs as ceilingMs, hasCode } from '@orbitkv/base'
+import { assert, backoffMs as ceilingMs, hasCode } from '@orbitkv/base'
 import { portableClock as clock, realRandomUint32 } from '@orbitkv/runtime/portable'
+import type { Delivery } from './delivery.ts'
 import { clientErrors, ServerError } from './errors.ts'
 import { backoffMsMax, backoffMsMin, patientBackoffMsMax } from './limits.ts'
 
@@ -15,6 +16,8 @@ export interface RetryOptions {
   readonly timeoutMs: number
   readonly isRepeatable: boolean
   readonly signal?: AbortSignal | undefined
+  /** Of a write that a shard can recognize. It carries the doubt from one call of `retry` to the next. */
+  readonly delivery?: Delivery | undefined
   readonly onRetry?: (error: unknown) => void
 }
 
@@ -61,20 +64,26 @@ export function backoffMs(failures: number, msMax = backoffMsMax): number {
 }
 
 export function retry<Result>(send: (attempt: Attempt) => Promise<Result>, options: RetryOptions): Promise<Result> {
-  const { timeoutMs, isRepeatable, signal } = options
+  const { timeoutMs, isRepeatable, signal, delivery } = options
   const isPatient = timeoutMs === Infinity
-  const attempt: Attempt = { deadlineMs: clock.monotonic() + timeoutMs, isInDoubt: false, isOver: false }
+  const isInDoubt = delivery?.doubt !== undefined
+  const attempt: Attempt = { deadlineMs: clock.monotonic() + timeoutMs, isInDoubt, isOver: false }
   let lastError: Error | undefined
   const timeout = (): Error => clientErrors.timeout({ timeoutMs, reason: lastError?.message ?? 'no reply' }, lastError)
 
   async function run(): Promise<Result | undefined> {
     for (let failures = 0; !attempt.isOver; failures++) {
+      assert(isRepeatable || !attempt.isInDoubt, 'only a repeatable call is sent in doubt')
       try {
         return await send(attempt)
       } catch (error) {
-        if (!wasNotRun(error) && !(isRepeatable && mayHaveRun(error)) && !(isPatient && mayPass(error))) throw error
+        const reported = delivery?.reported(error) ?? error
+        // Time does not return to a deadline that has passed.
+        if (reported !== error && hasCode(error, 'routing.bad_deadline')) throw reported
+        if (!wasNotRun(error) && !(isRepeatable && mayHaveRun(error)) && !(isPatient && mayPass(error))) throw reported
         lastError = error as Error
         attempt.isInDoubt ||= mayHaveRun(error)
+        delivery?.noteFailure(error, mayHaveRun(error))
         const waitMs =
           backoffMs(failures, isPatient ? patientBackoffMsMax : backoffMsMax) +
           (error instanceof ServerError ? Number(error.details.waitMs ?? 0) : 0)

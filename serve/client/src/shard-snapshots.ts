@@ -1,6 +1,6 @@
 /** The snapshots that a transaction reads from. Each shard's snapshot is taken by its first read, and then reused. */
 
-import { hasCode, Mutex } from '@orbitkv/base'
+import { assert, hasCode, Mutex } from '@orbitkv/base'
 import { slotCount, slotOf } from '@orbitkv/routing/slots'
 import type { PackedEntry, PackedSnapshotRead } from '@orbitkv/wire'
 import type { NamedKeyspace } from './encoding.ts'
@@ -8,8 +8,8 @@ import { optionalSnapshotMs } from './limits.ts'
 import { type Remote, RemoteSnapshot } from './reader.ts'
 import type { CallOptions, Query, ReadOptions } from './types.ts'
 
-/** A read that takes a snapshot. It resolves to the result of `alone` if it has no packed form. */
-type FirstRead<Result> = (alone: () => Promise<undefined>) => Promise<PackedSnapshotRead<Result> | undefined>
+/** A read that takes a snapshot. */
+type FirstRead<Result> = () => Promise<PackedSnapshotRead<Result>>
 
 export class ShardSnapshots {
   readonly #remote: Remote
@@ -49,21 +49,18 @@ export class ShardSnapshots {
 
   /** Reads a key at the snapshot of its shard. */
   async get(keyspace: NamedKeyspace | undefined, key: Uint8Array): Promise<PackedEntry | undefined> {
-    const { transport, batcher } = this.#remote
+    const { batcher } = this.#remote
     const { timeout, signal } = this.#options
     const options: ReadOptions = { timeout, signal, consistency: 'strong' }
     const slot = slotOf(key, 0, key.length)
     this.#slotsRead.add(slot)
-    const readFirst: FirstRead<PackedEntry | undefined> = (alone) =>
-      batcher.run({ op: 'get', key, keyspace, takesSnapshot: true }, options, { alone })
+    const readFirst: FirstRead<PackedEntry | undefined> = () =>
+      batcher.run({ op: 'get', key, keyspace, takesSnapshot: true }, options)
     const first = this.#covers(slot) ? undefined : await this.#extend(slot, { key }, readFirst)
     if (first !== undefined) return first.result
     const at = this.#revisionOf(slot)
-    const alone = (): Promise<PackedEntry | undefined> =>
-      batcher.run({ op: 'get', key, keyspace }, { timeout, signal }, { snapshot: this.token })
-    return transport.takesAllOperations && at !== undefined
-      ? await batcher.run({ op: 'get', key, keyspace, at }, options, { alone })
-      : await alone()
+    assert(at !== undefined, 'the slot has a snapshot')
+    return await batcher.run({ op: 'get', key, keyspace, at }, options)
   }
 
   /** Takes any snapshots that a range still needs. Resolves to the result of `read`, if that has taken them. */
@@ -78,12 +75,16 @@ export class ShardSnapshots {
   }
 
   /** Concurrent reads of a shard share one snapshot, so they take theirs in turn. */
-  #extend<Result>(slot: number | undefined, bounds: Query, read: FirstRead<Result>): ReturnType<FirstRead<Result>> {
+  #extend<Result>(
+    slot: number | undefined,
+    bounds: Query,
+    read: FirstRead<Result>,
+  ): Promise<PackedSnapshotRead<Result> | undefined> {
     return this.#extensions.run(async () => {
       if (this.#covers(slot)) return undefined
       let first: PackedSnapshotRead<Result> | undefined
       try {
-        if (this.#remote.transport.takesAllOperations) first = await read(async () => undefined)
+        first = await read()
       } catch (error) {
         // A transaction can go on after this error, and needs the snapshot then.
         if (!hasCode(error, 'kv.wrong_type')) throw error

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { collect, openShards, serve, textOf } from '@orbitkv/http/suite'
-import { routingErrors } from '@orbitkv/routing'
+import { type Router, routingErrors } from '@orbitkv/routing'
 import { clientOf, testBoth } from './client-suite.ts'
 import type { Reader } from './types.ts'
 
@@ -20,6 +20,14 @@ async function start(t: TestContext) {
   const raise = () => db.batch().put(pair[0], `${++count}`).put(pair[1], `${count}`).commit()
   await raise()
   return { ...shards, server, db, raise, wholeSnapshots }
+}
+
+function failSearches(router: Router): void {
+  const call = router.call.bind(router)
+  router.call = async (shard, service, request, options) => {
+    if (Object(request).kind === 'snapshot') throw routingErrors.unavailable({ shard })
+    return call(shard, service, request, options)
+  }
 }
 
 async function valuesOf(reader: Reader): Promise<number[]> {
@@ -53,7 +61,7 @@ test('a snapshot that is not whole says so over HTTP, and the client refuses it'
   const { db, router, server } = await start(t)
   const wholeOf = async (query: string) => (await server.send(`GET /v1/snapshot${query}`)).json.whole
   assert.deepEqual(await Promise.all(['', '?prefix=n', '?gte=n'].map(wholeOf)), [true, true, undefined])
-  router.clusterVersion = 6
+  failSearches(router)
   assert.equal(await wholeOf(''), false)
   await assert.rejects(db.snapshot(), { code: 'store.snapshot_not_whole' })
 })
@@ -81,11 +89,11 @@ test('an attempt that writes is validated even on a whole snapshot, and its retr
   assert.deepEqual([textOf(await db.get('copy')), wholeSnapshots()], ['3', 1])
 })
 
-for (const obstacle of ['a shard that it does not read is down', 'the cluster is not upgraded']) {
+for (const obstacle of ['a shard that it does not read is down', 'no whole snapshot is found']) {
   test(`a report is validated and retried if ${obstacle}`, async (t) => {
     const { db, raise, host, router } = await start(t)
     if (obstacle.endsWith('down')) host.detach(1)
-    else router.clusterVersion = 6
+    else failSearches(router)
     let attempts = 0
     const values = await db.transact(async (tx) => {
       const values = await tx.getMany(pair)

@@ -3,6 +3,7 @@
  */
 
 import {
+  assert,
   attemptTimeoutMsDefault,
   callTimeoutMsDefault,
   hasCode,
@@ -14,12 +15,20 @@ import {
 } from '@orbitkv/base'
 import { utf8BytesPerCharMax } from '@orbitkv/bytes/portable'
 import { portableClock as clock, randomId } from '@orbitkv/runtime/portable'
-import { ByteWriter, headBytesMax, messageBytesMax } from '@orbitkv/wire'
+import { ByteWriter, deadlineHeader, headBytesMax, messageBytesMax } from '@orbitkv/wire'
 import { type Channel, jsonOf, type Request, type Response, type StreamEvent } from './channel.ts'
 import { Credentials } from './credentials.ts'
-import { checkInteger, checkNames, encodeQuery, refuseOption } from './encoding.ts'
+import { Delivery } from './delivery.ts'
+import { checkChoice, checkInteger, checkNames, encodeQuery, refuseOption } from './encoding.ts'
 import { clientErrors, ServerError } from './errors.ts'
-import { callsMax, discoveryIntervalMs, lostRevisionsMax, receiptMarginMs, timeoutMsMax } from './limits.ts'
+import {
+  callsMax,
+  clusterVersionMin,
+  discoveryIntervalMs,
+  lostRevisionsMax,
+  receiptMarginMs,
+  timeoutMsMax,
+} from './limits.ts'
 import type { Link } from './link.ts'
 import { type ClusterReply, Nodes, parseUrls, slotOfKey } from './nodes.ts'
 import type { Platform } from './platform.ts'
@@ -58,10 +67,6 @@ export class Transport implements Api {
   /** A random id for this client, which makes its idempotency keys and batch sequence numbers unique. */
   readonly id: string = randomId()
   declare readonly retriesWrites: boolean
-  /** Whether every node is new enough to support the packed (binary) batch routes and typed keyspaces. */
-  isUpgraded = false
-  /** Whether every node also takes version 3 of the packed bodies, which has all kinds of operation. */
-  takesAllOperations = false
   /** The calls in progress. */
   callCount = 0
   readonly #options: ConnectOptions
@@ -132,11 +137,23 @@ export class Transport implements Api {
     return this.#run({ ...call, key, query }, options, true)
   }
 
-  async write<Reply>(call: ApiCall, options: WriteOptions & OutputOptions = {}): Promise<Reply> {
-    const key = this.idempotencyKey(options)
+  /** A caller that may send the same write again passes its `delivery`. */
+  async write<Reply>(
+    call: ApiCall,
+    options: WriteOptions & OutputOptions = {},
+    delivery = this.deliveryOf(options),
+  ): Promise<Reply> {
+    const key = delivery.idempotencyKey
     const headers = { ...(key !== undefined && { 'idempotency-key': key }), ...call.headers }
     const query = { ...this.writeQuery(options), ...call.query }
-    return this.#run({ ...call, headers, query }, options, key !== undefined, call.query?.timeout === undefined)
+    const isRepeatable = key !== undefined
+    return this.#run(
+      { ...call, headers, query },
+      options,
+      isRepeatable,
+      call.query?.timeout === undefined,
+      isRepeatable ? delivery : undefined,
+    )
   }
 
   subscribe<Data, Event>(
@@ -191,16 +208,20 @@ export class Transport implements Api {
     throw clientErrors.bad_argument({ name: 'idempotencyKey', expected: '1 to 256 visible ASCII characters' })
   }
 
+  deliveryOf(options: WriteOptions): Delivery {
+    return new Delivery(this.idempotencyKey(options))
+  }
+
+  /** The deadline of a write's next attempt. */
+  deadlineOf(delivery: Delivery, slot: number | undefined, timeoutMs: number): number {
+    assert(delivery.deadline !== undefined || delivery.doubt === undefined, 'a write in doubt keeps its deadline')
+    delivery.deadline ??= this.nodes.timeOf(slot) + timeoutMs + receiptMarginMs
+    return delivery.deadline
+  }
+
   timeoutOf({ timeout }: CallOptions): number {
     checkInteger('timeout', timeout, 1, timeoutMsMax)
     return timeout ?? this.#options.timeout ?? callTimeoutMsDefault
-  }
-
-  /** Throws `client.unsupported` while a node is too old for a feature. */
-  requireUpgraded(what: string): void {
-    if (this.isUpgraded) return
-    this.#refreshNodes()
-    throw clientErrors.unsupported({ what, needs: 'a newer server on every node' })
   }
 
   get hasRoom(): boolean {
@@ -212,7 +233,7 @@ export class Transport implements Api {
     return consistency === undefined || consistency === (this.#options.consistency ?? 'strong')
   }
 
-  /** Asks for the cluster's version and slots again, after a sign that they have changed. */
+  /** Asks for the cluster's slots again, after a sign that they have changed. */
   rediscover(): void {
     this.#discoveredAtMs = -Infinity
     this.#refreshNodes()
@@ -258,11 +279,20 @@ export class Transport implements Api {
       const reply = options.decode(response)
       this.#mergeSession(response.session ?? '')
       this.#credentials.noteAccepted(channel.authorization)
-      this.#noteFailure(options.failureIn?.(reply), link, channel)
+      this.#noteFailure(options.failureIn?.(reply), link, channel, options.slot)
       this.#refreshNodes()
       return reply
     } catch (error) {
-      throw attempt.isOver ? error : this.#noteFailure(error, link, channel)
+      if (attempt.isOver) throw error
+      // The first call of a client that has not connected may have met a server that is too old for it.
+      if (
+        !this.nodes.isDiscovered &&
+        request !== discovery &&
+        error instanceof ServerError &&
+        /^40[04]$/.test(`${error.status}`)
+      )
+        await this.#probe(link).then(checkVersion, () => {})
+      throw this.#noteFailure(error, link, channel, options.slot)
     }
   }
 
@@ -280,12 +310,15 @@ export class Transport implements Api {
     options: CallOptions & OutputOptions,
     isRepeatable: boolean,
     mayBeSlow = false,
+    delivery?: Delivery,
   ): Promise<Reply> {
     const slot = slotOf(call)
     const traceparent = this.traceparent()
+    const timeoutMs = this.timeoutOf(options)
     const sendWith = (attempt: Attempt, headers: ApiCall['headers']): Promise<Reply> => {
+      const deadline = delivery && { [deadlineHeader]: `${this.deadlineOf(delivery, slot, timeoutMs)}` }
       const request = this.toRequest(
-        { ...call, headers: { ...headers, ...(!attempt.isInDoubt && call.firstHeaders) } },
+        { ...call, headers: { ...headers, ...deadline, ...(!attempt.isInDoubt && call.firstHeaders) } },
         traceparent,
       )
       const whenPatient = (): Request => {
@@ -300,9 +333,13 @@ export class Transport implements Api {
       if (call.runAttempt === undefined) return sendWith(attempt, headers)
       return call.runAttempt((more) => sendWith(attempt, { ...headers, ...more }), headers?.['idempotency-key'])
     }
-    this.beginCall()
     try {
-      return await retry(send, { timeoutMs: this.timeoutOf(options), isRepeatable, signal: options.signal })
+      this.beginCall()
+    } catch (error) {
+      throw delivery?.reported(error) ?? error
+    }
+    try {
+      return await retry(send, { timeoutMs, isRepeatable, signal: options.signal, delivery })
     } finally {
       this.endCall()
     }
@@ -358,7 +395,7 @@ export class Transport implements Api {
     } catch (cause) {
       signal.throwIfAborted()
       const lost = (): Error => clientErrors.connection_lost({ url: link.origin, reason: messageOf(cause) }, cause)
-      throw this.#noteFailure(cause instanceof OrbitError ? cause : lost(), link, channel)
+      throw this.#noteFailure(cause instanceof OrbitError ? cause : lost(), link, channel, slot)
     }
   }
 
@@ -381,8 +418,12 @@ export class Transport implements Api {
    * Handles a failed request by discarding an expired token or failing over to another node. Returns the error to
    * throw.
    */
-  #noteFailure(error: unknown, link: Link, { authorization }: Channel): unknown {
+  #noteFailure(error: unknown, link: Link, { authorization }: Channel, slot?: number): unknown {
     if (error === undefined) return undefined
+    if (error instanceof ServerError && hasCode(error, 'routing.bad_deadline')) {
+      this.nodes.noteTime(Number(error.details.now), slot)
+      return error
+    }
     if (error instanceof ServerError && hasCode(error, 'routing.session_lost'))
       this.#lostRevisions = [...new Set([...this.#lostRevisions, error.details.revision])].slice(-lostRevisionsMax)
     if (error instanceof ServerError && hasCode(error, 'http.token_expired')) {
@@ -415,12 +456,14 @@ export class Transport implements Api {
   }
 
   #learn(link: Link, cluster: ClusterReply): void {
+    checkVersion(cluster)
     this.#discoveredAtMs = clock.monotonic()
-    this.isUpgraded = (cluster.clusterVersion ?? 1) >= 2
-    this.takesAllOperations = (cluster.clusterVersion ?? 1) >= 8
-    const slots = cluster.slots ?? []
+    const { slots = [], time } = cluster
     // Even without discovery, the slot ranges are needed to decide which keys can share a batch.
-    this.nodes.update(link, this.#options.discover === false ? { nodes: [], slots } : cluster)
+    this.nodes.update(
+      link,
+      this.#options.discover === false ? { nodes: [], slots, ...(time !== undefined && { time }) } : cluster,
+    )
   }
 
   /** Asks a node to describe the cluster. A failure does not count against the nodes in use. */
@@ -463,9 +506,12 @@ export function isStrong({ consistency = 'strong' }: Query): boolean {
   return consistency === 'strong'
 }
 
-function checkChoice(name: string, value: unknown, choices: readonly unknown[]): void {
-  if (value !== undefined && !choices.includes(value))
-    throw clientErrors.bad_argument({ name, expected: choices.join(' or ') })
+function checkVersion({ clusterVersion = 1 }: ClusterReply): void {
+  if (clusterVersion < clusterVersionMin)
+    throw clientErrors.unsupported({
+      what: 'this client',
+      needs: 'release 0.10.0 or later on every node of the server',
+    })
 }
 
 function slotOf({ key }: ApiCall): number | undefined {

@@ -173,8 +173,7 @@ export interface Reader {
 export interface Snapshot extends Reader, Disposable {
   readonly token: string
   /**
-   * Whether it is known to have all or nothing of each transaction. Undefined if it was opened from a token, or if the
-   * server is older than 0.9.0.
+   * Whether it is known to have all or nothing of each transaction. Undefined if it was opened from a token.
    */
   readonly isWhole?: boolean | undefined
   /** Fetches one page of a range. */

@@ -2,13 +2,13 @@
 
 import { messageOf } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
-import { authorizationPrefix, sharedStreamsPath, subprotocol, subprotocolV2, subprotocolV3 } from '@orbitkv/wire'
+import { authorizationPrefix, sharedStreamsPath, subprotocol, subprotocolV3, subprotocolV4 } from '@orbitkv/wire'
 import { toBase64, toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { HttpStack, Socket, SocketEvents, SocketOptions } from './platform.ts'
 
 export function openWebSocket(url: string, { authorization }: SocketOptions, events: SocketEvents): Socket {
-  const protocols = [subprotocol, subprotocolV2, subprotocolV3]
+  const protocols = [subprotocol, subprotocolV3, subprotocolV4]
   if (authorization !== undefined) {
     const base64 = toBase64(toBytes(authorization, 'token'))
     protocols.push(authorizationPrefix + base64.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', ''))

@@ -61,7 +61,6 @@ const commonStatuses: Statuses = {
     'kv.keyspace_indexed',
     'kv.stale_entries',
     'kv.index_missing',
-    'kv.indexes_unavailable',
     'kv.too_many_indexes',
     'store.index_building',
     'store.index_failed',

@@ -60,15 +60,6 @@ test('the golden requests get the golden replies, and make the golden messages a
   }
 })
 
-test('until every node is upgraded, each golden request is refused whole, as an older server refuses it', async (t) => {
-  const { post, owner, router } = await start(t)
-  const { revision } = owner
-  router.clusterVersion = 7
-  for (const exchange of golden.conversation)
-    assert.equal((await post(exchange, fromHex(exchange.request))).status, 400)
-  assert.equal(owner.revision, revision)
-})
-
 for (const seed of seedsFor('packed bodies', { kept: [], fresh: 1 })) {
   test(`a damaged body decodes or is malformed, and then runs nothing, seed ${seed}`, async (t) => {
     const { post, owner, server } = await start(t)

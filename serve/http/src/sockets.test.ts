@@ -112,6 +112,19 @@ test('version 3 takes a scan in a frame of operations', async (t) => {
   }
 })
 
+test('version 4 takes the deadline of a write in a frame of operations', async (t) => {
+  const { time, conversation } = goldenOf(4)
+  t.mock.method(Date, 'now', () => time)
+  const server = await serve(t, await openShards(t))
+  const { socket } = await open(t, server, [...bothVersions, 'orbitkv.v3', 'orbitkv.v4'])
+  for (const { what, client, code, results } of conversation) {
+    socket.send(fromHex(client))
+    const { body } = readFrame(new ByteReader((await once(socket, 'message'))[0]))
+    if (code === undefined) assert.equal(toHex(body), toHex(fromHex(results)), what)
+    else assert.ok(Buffer.from(body).includes(code), what)
+  }
+})
+
 test('the golden token record grants its rights', async (t) => {
   const shards = await openShards(t)
   const { send } = await serve(t, shards)

@@ -13,6 +13,7 @@ import {
   subprotocol,
   subprotocolV2,
   subprotocolV3,
+  subprotocolV4,
   Unmasker,
 } from '@orbitkv/wire'
 import { WebSocketServer } from 'ws'
@@ -44,7 +45,8 @@ export class Sockets {
     clientTracking: false,
     maxPayload: messageBytesMax,
     autoPong: false,
-    handleProtocols: (offered) => [subprotocolV3, subprotocolV2].find((name) => offered.has(name)) ?? subprotocol,
+    handleProtocols: (offered) =>
+      [subprotocolV4, subprotocolV3, subprotocolV2].find((name) => offered.has(name)) ?? subprotocol,
   })
   readonly #sessions = new Set<SocketSession>()
   #sweeper: Timer | undefined

@@ -10,6 +10,8 @@ export const subprotocol = 'orbitkv.v1'
 export const subprotocolV2 = 'orbitkv.v2'
 /** A server that chooses this one also takes scans in `operations` frames. The names sort by version. */
 export const subprotocolV3 = 'orbitkv.v3'
+/** A server that chooses this one also takes the deadline of a write in an `operations` frame. */
+export const subprotocolV4 = 'orbitkv.v4'
 /** Browsers cannot set headers, so they offer `Authorization` as a second subprotocol: this prefix and its base64url. */
 export const authorizationPrefix = 'orbitkv.authorization.'
 

@@ -9,7 +9,7 @@
 
 import { decodeText } from '@orbitkv/bytes/portable'
 import { type ByteReader, type ByteWriter, decodeJson } from './bytes.ts'
-import { subprotocolV2, subprotocolV3 } from './connection.ts'
+import { subprotocolV2, subprotocolV3, subprotocolV4 } from './connection.ts'
 import { wireErrors } from './errors.ts'
 import * as frameTypes from './frame-types.ts'
 import { type OperationsHead, readOperationsHead, writeOperationsHead } from './operations.ts'
@@ -29,8 +29,8 @@ export interface Frame {
 }
 
 /** Whether a connection with this subprotocol takes an `operations` frame with this head. */
-export function takesOperations(protocol: string, { kind }: OperationsHead): boolean {
-  return protocol >= (kind.endsWith('scan') ? subprotocolV3 : subprotocolV2)
+export function takesOperations(protocol: string, { kind, deadline }: OperationsHead): boolean {
+  return protocol >= (deadline !== undefined ? subprotocolV4 : kind.endsWith('scan') ? subprotocolV3 : subprotocolV2)
 }
 
 export function writeFrame(

@@ -10,8 +10,9 @@ export { readOperations } from './operation-reader.ts'
 export { writeOperation } from './operation-writer.ts'
 export { type OperationsHead, requestHeadOf } from './operations.ts'
 export {
+  boundNames,
+  deadlineHeader,
   type IndexedOperation,
-  isBeyondVersion1,
   isPackedWrite,
   type PackedIndexing,
   type PackedKeyspace,

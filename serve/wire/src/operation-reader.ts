@@ -111,7 +111,9 @@ class OperationReader extends ByteReader {
   }
 
   #indexKeys(): Uint8Array[] {
-    const keys = this.#list(Math.min(indexKeysPerRecordMax, this.#indexKeysLeft), 'index keys', () => this.blob())
+    if (this.#indexKeysLeft <= 0)
+      throw malformed(`the batch or transaction has over ${indexKeysMax} index entries; split it`)
+    const keys = this.#list(indexKeysPerRecordMax, 'keys of one record in one index', () => this.blob())
     // An empty list costs memory too.
     this.#indexKeysLeft -= keys.length || 1
     return keys
@@ -121,13 +123,13 @@ class OperationReader extends ByteReader {
     const intent = intents[this.u8() - 1]
     if (intent === undefined) throw malformed('unknown kind of write')
     const after = this.#list(earlierWritesMax, 'earlier writes', () => this.#text(256))
-    const conditions = this.#parts(allowedFlags.condition)
-    const operations = this.#parts(allowedFlags.mutation)
+    const conditions = this.#parts(allowedFlags.condition, 'reads of keys or ranges')
+    const operations = this.#parts(allowedFlags.mutation, 'writes')
     return { intent, after: after.length === 0 ? undefined : after, conditions, operations }
   }
 
-  #parts(allowed: Partial<Record<Kind, number>>): IndexedOperation[] {
-    const parts = this.#list(Math.min(partsMax, this.#partsLeft), 'parts of writes', () => this.operation(allowed))
+  #parts(allowed: Partial<Record<Kind, number>>, what: string): IndexedOperation[] {
+    const parts = this.#list(Math.min(partsMax, this.#partsLeft), what, () => this.operation(allowed))
     this.#partsLeft -= parts.length
     return parts
   }
@@ -144,7 +146,8 @@ class OperationReader extends ByteReader {
 
   #list<Item>(countMax: number, what: string, read: () => Item): Item[] {
     const count = this.u32()
-    if (count > countMax) throw malformed(`it has too many ${what}`)
+    if (count > countMax)
+      throw malformed(`the batch or transaction has ${count} ${what}; the limit is ${countMax}; split it`)
     const items: Item[] = []
     while (items.length < count) items.push(read())
     return items

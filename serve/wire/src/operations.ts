@@ -1,13 +1,13 @@
 /**
  * The head of an `operations` frame, which stands for the head of a packed request with the default options.
  *
- *   u8 kind | u32 timeout | for a write: u32 idempotencyTtl | blob sequence
+ *   u8 kind | u32 timeout | for a write: u32 idempotencyTtl | blob sequence | u64 deadline, which may be absent
  */
 
 import { ByteReader, type ByteWriter, decodeShortText } from './bytes.ts'
 import { wireErrors } from './errors.ts'
 import type { RequestHead } from './frames.ts'
-import { packedReadPath, packedScanPath, packedWritePath, sequenceHeader } from './packed.ts'
+import { deadlineHeader, packedReadPath, packedScanPath, packedWritePath, sequenceHeader } from './packed.ts'
 
 const kinds = ['read', 'cached-read', 'write', 'scan', 'cached-scan'] as const
 
@@ -18,12 +18,14 @@ export interface OperationsHead {
   readonly idempotencyTtl: number
   /** The value of `sequenceHeader`, or empty. */
   readonly sequence: string
+  /** The value of `deadlineHeader`. */
+  readonly deadline?: number | undefined
 }
 
 /** The latest URL of each kind. A client repeats its options, and a string that is reused is also compared faster. */
 const urls = new Map<string, Pick<OperationsHead, 'timeout' | 'idempotencyTtl'> & { readonly url: string }>()
 
-export function requestHeadOf({ kind, timeout, idempotencyTtl, sequence }: OperationsHead): RequestHead {
+export function requestHeadOf({ kind, timeout, idempotencyTtl, sequence, deadline }: OperationsHead): RequestHead {
   let last = urls.get(kind)
   if (last?.timeout !== timeout || last.idempotencyTtl !== idempotencyTtl) {
     const url =
@@ -33,17 +35,20 @@ export function requestHeadOf({ kind, timeout, idempotencyTtl, sequence }: Opera
     last = { timeout, idempotencyTtl, url }
     urls.set(kind, last)
   }
-  return ['POST', last.url, sequence === '' ? {} : { [sequenceHeader]: sequence }]
+  const headers: Record<string, string> = sequence === '' ? {} : { [sequenceHeader]: sequence }
+  if (deadline !== undefined) headers[deadlineHeader] = String(deadline)
+  return ['POST', last.url, headers]
 }
 
 /** Writes the head as a blob. `sequence` must be ASCII. */
 export function writeOperationsHead(writer: ByteWriter, head: OperationsHead): void {
-  writer.u32(head.kind === 'write' ? 13 + head.sequence.length : 5)
+  writer.u32(head.kind === 'write' ? (head.deadline === undefined ? 13 : 21) + head.sequence.length : 5)
   writer.u8(kinds.indexOf(head.kind) + 1)
   writer.u32(head.timeout)
   if (head.kind !== 'write') return
   writer.u32(head.idempotencyTtl)
   writer.blob(head.sequence)
+  if (head.deadline !== undefined) writer.u64(head.deadline)
 }
 
 export function readOperationsHead(bytes: Uint8Array): OperationsHead {
@@ -52,6 +57,7 @@ export function readOperationsHead(bytes: Uint8Array): OperationsHead {
   const timeout = reader.u32()
   const idempotencyTtl = kind === 'write' ? reader.u32() : 0
   const sequence = kind === 'write' ? decodeShortText(reader.blob()) : ''
+  const deadline = kind === 'write' && !reader.isAtEnd ? reader.u64() : undefined
   if (kind === undefined || !reader.isAtEnd) throw wireErrors.malformed({ problem: 'a head of operations is wrong' })
-  return { kind, timeout, idempotencyTtl, sequence }
+  return { kind, timeout, idempotencyTtl, sequence, deadline }
 }

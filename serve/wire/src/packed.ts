@@ -1,8 +1,6 @@
 /**
  * The operations of a packed body. operation-writer.ts and operation-reader.ts have their bytes, and results.ts has those of
  * the reply. Spec: docs/formats/client-wire-v3.md
- *
- * Version 1 has only gets, puts and deletes, with `keysOnly`, `ttl`, `lease` and `ifRevision`.
  */
 
 export const packedReadPath = '/v1/packed/read'
@@ -10,6 +8,8 @@ export const packedWritePath = '/v1/packed/write'
 export const packedScanPath = '/v1/packed/scan'
 /** `CLIENT.LANE.SEQUENCE`, which makes a packed write safe to repeat. */
 export const sequenceHeader = 'orbit-sequence'
+/** The time of the shard, in Unix milliseconds, from which it refuses a write of which it has no record. */
+export const deadlineHeader = 'orbit-deadline'
 export const packedOperationsMax = 256
 /** The limits of the scans that share a body add up to at most this. */
 export const sharedScanEntriesMax = 1024
@@ -84,14 +84,6 @@ export type PackedScan<Bytes = Uint8Array> = { readonly [Name in (typeof boundNa
   readonly index?:
     | { readonly name: string; readonly version: number; readonly isPartial?: boolean | undefined }
     | undefined
-}
-
-/** Whether an operation has anything that version 1 lacks. */
-export function isBeyondVersion1(operation: PackedOperation<unknown>): boolean {
-  const { op, keyspace, at, takesSnapshot, keepExpiry, idempotencyKey, indexed } = operation
-  return (
-    kinds.indexOf(op) > 2 || (keyspace ?? at ?? takesSnapshot ?? keepExpiry ?? idempotencyKey ?? indexed) !== undefined
-  )
 }
 
 /** Whether a body starts with an atomic write. No JSON text starts with that byte. */

@@ -15,13 +15,30 @@ export const historyKeyspace = keyspaceTable.store.history
  * Whether puts in this keyspace may use the disk space reserved for deletes. Elections, history compaction, splits and
  * changes of indexes write to these keyspaces, and a full store may need any of them before it can free space.
  */
-export function isReserveKeyspace(keyspace: number): boolean {
+function isReserveKeyspace(keyspace: number): boolean {
   return (
     keyspace === epochKeyspace ||
     keyspace === historyKeyspace ||
     keyspace === keyspaceTable.shard.ownership ||
     keyspace === keyspaceTable.store.directory
   )
+}
+
+const forbids = 1
+const needsDelete = 2
+const deletes = 4
+
+/** What a change means for its batch's use of the reserve. `reserveAllows` takes the bitwise OR of all. */
+export function reserveUseOf(keyspace: number, isPut: boolean): number {
+  const { store, kv } = keyspaceTable
+  // A delete comes with the expiring record that keeps a late copy of it from deleting a newer value.
+  if (keyspace === store.expiry || keyspace === kv.lanes || keyspace === kv.receipts) return isPut ? needsDelete : 0
+  if (!isPut) return deletes
+  return isReserveKeyspace(keyspace) ? 0 : forbids
+}
+
+export function reserveAllows(uses: number): boolean {
+  return (uses & forbids) === 0 && uses !== needsDelete
 }
 
 /** A replica's part of its node's disk quota. */

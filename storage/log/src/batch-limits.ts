@@ -1,6 +1,6 @@
 /** Size limits on batches. An oversized batch is rejected with a coded error before anything changes. */
 
-import { type Change, defaultLimits, engineErrors, isReserveKeyspace } from '@orbitkv/engine'
+import { type Change, defaultLimits, engineErrors, reserveAllows, reserveUseOf } from '@orbitkv/engine'
 import { batchHeaderBytes } from './segments/format.ts'
 import { recordBytesMax } from './segments/record.ts'
 
@@ -33,9 +33,7 @@ export function fitsLimits({ keyStart, keyEnd, valueStart, valueEnd }: Change, v
  * are needed to free space.
  */
 export function mayUseReserve(changes: readonly Change[]): boolean {
-  for (let i = 0; i < changes.length; i++) {
-    const { kind, keyspace } = changes[i]
-    if (kind === 'put' && !isReserveKeyspace(keyspace)) return false
-  }
-  return true
+  let uses = 0
+  for (let i = 0; i < changes.length; i++) uses |= reserveUseOf(changes[i].keyspace, changes[i].kind === 'put')
+  return reserveAllows(uses)
 }

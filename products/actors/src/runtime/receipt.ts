@@ -4,7 +4,8 @@
  */
 
 import type { OrbitError } from '@orbitkv/base'
-import { toPlainError } from '@orbitkv/routing'
+import { Loads } from '@orbitkv/engine'
+import { deadlineRefusal, type Retention, recordExpiry, toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import { digest } from '../digest.ts'
 import { runMarker } from '../journal-types.ts'
@@ -29,12 +30,14 @@ export class Receipt implements Guard {
   readonly #address: ActorAddress
   readonly #key: Buffer
   readonly #job: Job
+  /** Undefined once the call has been admitted. It may then run past its deadline. */
+  #unchecked: Retention | undefined
 
   constructor(
     records: Records,
     address: ActorAddress,
     job: Job,
-    { key, retainMs, isAutomatic, round = 0, formerKey }: Idempotency,
+    { key, retainMs, deadline, isAutomatic, round = 0, formerKey }: Idempotency,
   ) {
     this.identity = digest(key)
     this.formerIdentity = formerKey && digest(formerKey)
@@ -44,15 +47,25 @@ export class Receipt implements Guard {
     // Includes the caller, so that nobody gets another caller's recorded reply.
     this.fingerprint = fingerprintOf(job, job.owner)
     this.isOptional = isAutomatic === true
-    this.retainMs = retainMs
+    this.#unchecked = { retainMs, deadline }
+    this.retainMs = recordExpiry(this.#unchecked, records.now()) - records.now()
     this.round = round
     this.#job = job
   }
 
   find(): Outcome | undefined {
     const outcome = this.#outcomeAt(this.#key)
-    if (outcome !== undefined || this.formerIdentity === undefined) return outcome
+    if (outcome !== undefined || this.formerIdentity === undefined) return outcome ?? this.#refusal()
     return this.#outcomeAt(this.#address.key(this.formerIdentity))
+  }
+
+  #refusal(): Outcome | undefined {
+    const refusal = this.#unchecked && deadlineRefusal(this.#unchecked, this.#records.now())
+    // The receipt may only be missing from memory.
+    Loads.throwIfMissed()
+    if (refusal !== undefined) return { error: toPlainError(refusal) }
+    this.#unchecked = undefined
+    return undefined
   }
 
   recordResult(batch: Batch, result: string, isRead = false): void {

@@ -225,6 +225,10 @@ export class Records {
     this.#state = at === undefined ? {} : { at }
   }
 
+  now(): number {
+    return this.#owner.now()
+  }
+
   get<Name extends Table>(table: Name, key: Buffer): Stored<Name> | undefined {
     const record = this.#find(table, key)
     return record && decodeRecord(table, record)

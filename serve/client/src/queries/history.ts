@@ -2,7 +2,7 @@
 
 import { checkNames, decodeBytes, encodePathSegment, type JsonEntry } from '../encoding.ts'
 import type { Transport } from '../transport.ts'
-import type { ApiCall, Bytes, Entry, Page, ReadBytes, ReadOptions } from '../types.ts'
+import type { Bytes, Entry, ReadBytes, ReadOptions } from '../types.ts'
 
 interface Reply {
   readonly entries: JsonEntry[]
@@ -18,22 +18,13 @@ export async function* history(
   const path = `/v1/history/${encodePathSegment(key)}`
   let cursor: string | undefined
   do {
-    const page = await readJsonPage(transport, { path, key, query: { cursor } }, options)
-    yield* page.entries
-    cursor = page.cursor
+    const page: Reply = await transport.read({ method: 'GET', path, key, query: { cursor } }, options)
+    yield* page.entries.map(decodeEntry)
+    cursor = page.cursor ?? undefined
   } while (cursor !== undefined)
 }
 
-export async function readJsonPage(
-  transport: Transport,
-  call: Omit<ApiCall, 'method'>,
-  options: ReadOptions,
-): Promise<Page<ReadBytes>> {
-  const { entries, cursor } = await transport.read<Reply>({ method: 'GET', ...call }, options)
-  return { entries: entries.map(decodeEntry), cursor: cursor ?? undefined }
-}
-
-function decodeEntry({ key, value, revision, expiresAt, type, time, keyOffset }: JsonEntry): Entry<ReadBytes> {
+function decodeEntry({ key, value, revision, expiresAt, type, time }: JsonEntry): Entry<ReadBytes> {
   return {
     key: decodeBytes(key),
     value: decodeBytes(value),
@@ -41,6 +32,5 @@ function decodeEntry({ key, value, revision, expiresAt, type, time, keyOffset }:
     ...(expiresAt !== undefined && { expiresAt }),
     ...(type !== 'string' && { collection: type }),
     ...(time !== undefined && { time }),
-    ...(keyOffset !== undefined && { keyOffset }),
   }
 }

@@ -27,7 +27,7 @@ import { RemoteTransaction } from '../transaction.ts'
 import type { Entry, Page, RangeOptions, ReadOptions } from '../types.ts'
 import { atFixedRevisions, readOptionNames, readOptionsOf } from './listing.ts'
 import { orderOf, withOwnWrites } from './own-writes.ts'
-import { type PageOfRange, pageOfRange, scan } from './ranges.ts'
+import { pageOfRange, scan } from './ranges.ts'
 import { type IndexEntry, indexesOf, type RemoteIndexes, referenceOf } from './remote-indexes.ts'
 import { storedIn } from './transaction-ranges.ts'
 
@@ -77,10 +77,10 @@ export class IndexReader<Key, Value> {
     const index = this.#index
     const check = new EntryCheck(index)
     let count = 0
-    let reader = this.#entries as RemoteReader
+    const reader = this.#entries as RemoteReader
     for (let { cursor } = range, isKnown = true, expected = limit; count < limit; expected *= 2) {
       const keysOnly: boolean = isKnown
-      const page: PageOfRange = await pageOfRange(reader, {
+      const page = await pageOfRange(reader, {
         ...range,
         cursor,
         limit: Math.min(expected, pageEntriesMax),
@@ -95,7 +95,6 @@ export class IndexReader<Key, Value> {
         } else throw this.#indexes.noteChange(index)
       }
       cursor = page.cursor
-      reader = page.reader
       if (!cursor) break
     }
     return count

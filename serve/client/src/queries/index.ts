@@ -1,6 +1,5 @@
 /**
- * The part of the client that is loaded on first use: ranges, indexes, counts, `clear`, merges, histories, and the JSON
- * forms for older servers.
+ * The part of the client that is loaded on first use: ranges, indexes, counts, `clear`, merges and histories.
  */
 
 // Without these imports, esbuild divides the rest of the client among its chunks, which costs several hundred compressed bytes.
@@ -14,7 +13,6 @@ export { IndexReader } from './index-reader.ts'
 export { writeIndexed, writeOne } from './indexed-write.ts'
 export { clear, count, page } from './listing.ts'
 export { giveWayInTurn, merge } from './merges.ts'
-export { jsonBatchOf, jsonPage, jsonResultsIn, jsonWriteOf } from './older-servers.ts'
 export { scan } from './ranges.ts'
 export { indexesOf } from './remote-indexes.ts'
 export { rangeIn } from './transaction-ranges.ts'

@@ -17,7 +17,7 @@ import { bytesFrom, decodeBytes, type Operation, type Replaced, toBase64 } from 
 import { ServerError } from '../errors.ts'
 import { partWeight } from '../limits.ts'
 import type { Remote } from '../reader.ts'
-import { backoffMs } from '../retry.ts'
+import { backoffMs, wasNotRun } from '../retry.ts'
 import { conflictAfter } from '../transaction.ts'
 import type { WriteOptions } from '../types.ts'
 import { indexesOf, mayAddKeys, type RemoteIndexes } from './remote-indexes.ts'
@@ -43,7 +43,6 @@ export async function writeIndexed(remote: Remote, given: AtomicWrite, options: 
   const indexes = operations.map((operation) => indexesFor(remote, operation))
   // Only the shard of the first key can refuse a wrong guess before it needs the others.
   const mayGuess =
-    transport.takesAllOperations &&
     options.idempotencyKey === undefined &&
     (given.intent === 'transaction' || given.conditions.length === 0) &&
     (operations.length === 1 || !transport.nodes.hasShards)
@@ -56,7 +55,7 @@ export async function writeIndexed(remote: Remote, given: AtomicWrite, options: 
   let isGuess =
     mayGuess && open.length > 0 && open.every((at) => !indexes[at]!.hasFoundRecord && indexes[at]!.rebuilds.size === 0)
   if (isGuess) for (const at of open) replaced[at] = null
-  let idempotencyKey = transport.idempotencyKey(options)
+  let delivery = transport.deliveryOf(options)
   let isAlone = false
   let deadlineMs: number | undefined
   try {
@@ -78,7 +77,7 @@ export async function writeIndexed(remote: Remote, given: AtomicWrite, options: 
         if (one?.rebuilds.size) await one.awaitRebuilds(write.operations[at].indexed, read.signal)
       const alone = (): Promise<PackedOutcome> => {
         isAlone = true
-        return sendAlone(remote, write, options, { idempotencyKey })
+        return sendAlone(remote, write, options, { delivery })
       }
       const weight = isAlone ? undefined : sharedWeightOf(remote, write, options)
       let found: Replaced | undefined
@@ -88,7 +87,7 @@ export async function writeIndexed(remote: Remote, given: AtomicWrite, options: 
         found = written.found
       } catch (error) {
         // A record that exists need not claim the values that it keeps. The receipt has recorded this refusal.
-        if (isGuess && hasCode(error, 'store.not_unique')) idempotencyKey = transport.idempotencyKey({})
+        if (isGuess && hasCode(error, 'store.not_unique')) delivery = transport.deliveryOf({})
         else if (!hasCode(error, 'kv.stale_entries')) return await findConflict(remote, given, options, error)
       }
       replaced = isGuess && found !== undefined ? [found] : []
@@ -98,6 +97,9 @@ export async function writeIndexed(remote: Remote, given: AtomicWrite, options: 
       deadlineMs ??= clock.monotonic() + transport.timeoutOf(options)
       if (++conflicts > 1) await clock.sleep(backoffMs(conflicts))
     }
+  } catch (error) {
+    // A later attempt can also fail before it is sent, as in its read.
+    throw (wasNotRun(error) && delivery.doubt) || delivery.reported(error)
   } finally {
     retries.leave(given)
   }

@@ -17,11 +17,10 @@ import {
 import { argumentErrors } from '@orbitkv/store/typed-rules'
 import type { PackedIndexing } from '@orbitkv/wire'
 import type { Declaration } from '../declaration.ts'
-import { toLatin1 } from '../encoding.ts'
+import { toBase64, toLatin1 } from '../encoding.ts'
 import { buildPollMs, matchedBytesMax, stepBytesMax, stepEntriesMax } from '../limits.ts'
 import { RemoteReader } from '../reader.ts'
 import type { Entry, RangeOptions, ReadOptions } from '../types.ts'
-import { encodeBytes } from './older-servers.ts'
 
 const strong = { consistency: 'strong' } as const
 
@@ -305,7 +304,11 @@ export class RemoteIndexes {
     let bytes = 0
     for await (const { key, value, revision } of this.records.range({ ...range, ...strong })) {
       const keys = index.keysOf(key, value)
-      records.push({ key: encodeBytes(key), revision, indexKeys: keys.map(encodeBytes) })
+      records.push({
+        key: { base64: toBase64(key) },
+        revision,
+        indexKeys: keys.map((one) => ({ base64: toBase64(one) })),
+      })
       lastKey = key
       entries += keys.length || 1
       bytes += key.length

@@ -42,9 +42,9 @@ export async function* storedIn(
   const { timeout, signal } = execution.options
   const call = { ...options, timeout, signal }
   // The entries of an index are on every shard, whatever hash tag their bytes may seem to have.
-  const first = await snapshots.ofRange<Page<ReadBytes>>(index ? { gte: '' } : whole, (alone) => {
+  const first = await snapshots.ofRange<Page<ReadBytes>>(index ? { gte: '' } : whole, () => {
     const scope = { keyspace, snapshot: snapshots.token || undefined, takesSnapshot: true }
-    return readPage(remote, scope, { ...call, limit: Math.min(expected, pageEntriesMax) }, alone)
+    return readPage(remote, scope, { ...call, limit: Math.min(expected, pageEntriesMax) })
   })
   const snapshot = snapshots.token
   const read = { ...whole, limit: 0, cursor: snapshot, index }

@@ -9,7 +9,7 @@ import * as v from 'valibot'
 import type { Statuses } from '../errors.ts'
 import * as fields from '../fields.ts'
 import type { ApiRequest } from '../route.ts'
-import { idempotencyOf } from '../routes/common.ts'
+import { deadlineHelp, idempotencyOf } from '../routes/common.ts'
 
 const codes = (...names: string[]): string[] => names.map((name) => `actors.${name}`)
 export const statuses: Statuses = {
@@ -40,7 +40,10 @@ export const statuses: Statuses = {
   429: codes('mailbox_full', 'out_of_order', 'outbox_full'),
 }
 
-export const idempotencyHeader = { 'Idempotency-Key': 'A repeated call with this key returns the recorded reply' }
+export const idempotencyHeader = {
+  'Idempotency-Key': 'A repeated call with this key returns the recorded reply',
+  ...deadlineHelp,
+}
 export const writeQuery = v.strictObject({
   ...fields.writeQuery,
   idempotencyTtl: v.optional(fields.queryDuration(actorLimits.receiptMsMax)),
@@ -70,6 +73,7 @@ export function callOptionsOf(request: ApiRequest & Parameters<typeof idempotenc
     ack,
     idempotencyKey: idempotency?.key,
     idempotencyTtl: idempotency?.retainMs,
+    requestDeadline: idempotency?.deadline,
     isAutomaticKey: request.headers['orbit-automatic-key'] === '1',
     isSecretKey: request.headers['orbit-secret-key'] === '1',
     after: after === undefined ? undefined : idempotencyOf(request, after)?.key,

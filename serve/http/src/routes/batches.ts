@@ -19,14 +19,7 @@ import {
   toJsonEntry,
   withSession,
 } from './common.ts'
-import {
-  authorizeMutation,
-  checkClusterVersion,
-  deleteFields,
-  keyFields,
-  operationsMax,
-  putFields,
-} from './transactions.ts'
+import { authorizeMutation, deleteFields, keyFields, operationsMax, putFields } from './transactions.ts'
 
 const independentFields = { ifRevision: v.optional(integer()), idempotencyKey: v.optional(idempotencyKey) }
 
@@ -62,7 +55,6 @@ export function batchRoute(router: Router): Route {
       operations.length > (client?.room.isOverfull ? 1 : fewGetsMax) && operations.every(({ op }) => op === 'get'),
     async handle(request) {
       const { operations } = request.body
-      checkClusterVersion(router, operations)
       const onError = request.caller.noteBatch(operations.length)
       const results = new Array<Result>(operations.length)
       const admitted = new Map<number, Get | Write>()

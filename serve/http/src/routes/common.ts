@@ -11,12 +11,12 @@ import {
   KvSession,
   type NamedKeyspace,
   type Order,
-  outOfOrder,
   parsePosition,
   parseSession,
   type SessionOptions,
 } from '@orbitkv/kv'
-import { type Acknowledgement, type Consistency, clusterVersions, type Router } from '@orbitkv/routing'
+import type { Acknowledgement, Consistency, Retention, Router } from '@orbitkv/routing'
+import { deadlineHeader } from '@orbitkv/wire'
 import * as v from 'valibot'
 import type { Caller } from '../access.ts'
 import { httpErrors } from '../errors.ts'
@@ -24,10 +24,16 @@ import { bytes, idempotencyKey, integer, readQuery, toJsonBytes } from '../field
 import { validate } from '../input.ts'
 import type { ApiRequest } from '../route.ts'
 
-export const idempotencyMsDefault: number = 10 * minute
+const idempotencyMsDefault: number = 10 * minute
 
 export const sessionHeader = { 'Orbit-Session': 'Tokens of earlier replies that a session read must include' }
-export const idempotencyHeader = { 'Idempotency-Key': 'A repeated write with this key returns the first result' }
+export const deadlineHelp = {
+  'Orbit-Deadline': 'The Unix time in ms from which a shard refuses the write unless it remembers it',
+}
+export const idempotencyHeader = {
+  'Idempotency-Key': 'A repeated write with this key returns the first result',
+  ...deadlineHelp,
+}
 export const snapshotQuery = { ...readQuery, snapshot: v.optional(v.string()) }
 
 const keyspaceName = v.pipe(v.string(), v.minLength(1), v.maxLength(255))
@@ -88,29 +94,31 @@ export function withSession<Result>(
 
 /** The key is scoped to the user, whose name cannot contain a space. */
 export function idempotencyOf(
-  { caller, query, headers }: CallRequest,
-  key: unknown = headers['idempotency-key'],
+  request: CallRequest,
+  key: unknown = request.headers['idempotency-key'],
 ): Idempotency | undefined {
   if (key === undefined) return undefined
   return {
-    key: `${caller.user.name} ${validate(idempotencyKey, key, 'Idempotency-Key')}`,
-    retainMs: query.idempotencyTtl ?? idempotencyMsDefault,
+    key: `${request.caller.user.name} ${validate(idempotencyKey, key, 'Idempotency-Key')}`,
+    ...retentionOf(request),
   }
+}
+
+export function retentionOf({ query, headers }: CallRequest): Retention {
+  const { idempotencyTtl: retainMs = idempotencyMsDefault } = query
+  const deadline = headers[deadlineHeader]
+  if (deadline === undefined) return { retainMs }
+  if (/^\d{1,15}$/.test(String(deadline))) return { retainMs, deadline: Number(deadline) }
+  throw httpErrors.bad_request({ problem: 'Orbit-Deadline must be a Unix time in milliseconds' })
 }
 
 /** The request's own name, and those of the requests that it must follow. A name is scoped to the user. */
 export function orderOf(
-  router: Router,
   { caller }: CallRequest,
   name: unknown,
   after: readonly string[] | undefined,
 ): Order | undefined {
   if (name === undefined && after === undefined) return undefined
-  if (router.clusterVersion < clusterVersions.seventh) {
-    // An older shard would ignore the condition.
-    if (after !== undefined) throw outOfOrder()
-    return undefined
-  }
   const scoped = (one: string): string => `${caller.user.name} ${one}`
   return {
     name: name === undefined ? undefined : scoped(validate(idempotencyKey, name, 'Orbit-Write')),
@@ -118,23 +126,11 @@ export function orderOf(
   }
 }
 
-export function isUpgradedCluster(router: Router): boolean {
-  return router.clusterVersion >= clusterVersions.second
-}
-
-/** An older node would ignore what it does not know, and write to the wrong keyspace or write twice. */
-export function requireUpgradedCluster(router: Router): void {
-  if (!isUpgradedCluster(router))
-    throw httpErrors.unavailable({ reason: 'not every node of the cluster is upgraded yet' })
-}
-
-export function keyspaceOf(
-  router: Router,
-  { keyspace: name, keyCodec }: { readonly keyspace?: string | undefined; readonly keyCodec: string },
-): NamedKeyspace | undefined {
-  if (name === undefined) return undefined
-  requireUpgradedCluster(router)
-  return { name, keyCodec }
+export function keyspaceOf(query: {
+  readonly keyspace?: string | undefined
+  readonly keyCodec: string
+}): NamedKeyspace | undefined {
+  return query.keyspace === undefined ? undefined : { name: query.keyspace, keyCodec: query.keyCodec }
 }
 
 export function authorizeRange(caller: Caller, command: string, range: KeyRange, keyspace?: NamedKeyspace): void {

@@ -8,7 +8,7 @@
 
 import { andThen, type Eventually } from '@orbitkv/base'
 import { formatPosition, KvSession, kvErrors, type Page, parsePosition, rangeAfter, type Scan } from '@orbitkv/kv'
-import { clusterVersions, type Router } from '@orbitkv/routing'
+import type { Router } from '@orbitkv/routing'
 import { type CallRequest, sessionOptionsOf, withSession } from './common.ts'
 
 export interface CursorPage extends Page {
@@ -23,7 +23,7 @@ export function readPage(
 ): Eventually<CursorPage> {
   if (cursor === undefined || cursor === 'fixed') {
     const first = withSession(router, request, (session) => session.scanAtOnce(whole))
-    const mayFix = request.query.snapshot === undefined && router.clusterVersion >= clusterVersions.seventh
+    const mayFix = request.query.snapshot === undefined
     return andThen(first, ({ entries, hasMore }) => {
       // Most scans have one page, and need no hold. The others read their first page again.
       if (cursor === 'fixed' && hasMore && mayFix) return readFixedPage(router, request, whole, undefined)
@@ -47,9 +47,7 @@ async function readFixedPage(
   given: string | undefined,
 ): Promise<CursorPage> {
   const { caller, query } = request
-  // An older shard would serve any revision, without asking for a hold.
-  if (query.snapshot !== undefined || router.clusterVersion < clusterVersions.seventh)
-    throw kvErrors.bad_token({ name: 'cursor' })
+  if (query.snapshot !== undefined) throw kvErrors.bad_token({ name: 'cursor' })
   const snapshot = given === undefined ? undefined : parsePosition(given, 'cursor')
   const session = new KvSession(router, { ...sessionOptionsOf(request), snapshot })
   const fixed = { user: caller.user.name, mayReadPast: caller.mayRunWithoutKey('orbit.at') }

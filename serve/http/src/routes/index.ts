@@ -22,6 +22,6 @@ export function addStandardRoutes(api: HttpApi, router: Router, info: ServerInfo
     ...rangeRoutes(router),
     ...leaseRoutes(router),
   )
-  api.add(...packedRoutes(router), ...tokenRoutes(router, api.attach(router, info)))
+  api.add(...packedRoutes(router), ...tokenRoutes(api.attach(router, info)))
   api.add(watchRoute(router), streamsRoute, keyspaceRoute(router), ...serverRoutes(router, info, api.routes))
 }

@@ -6,8 +6,8 @@
  */
 
 import { decodeTuple } from '@orbitkv/codecs'
-import { accessKeyOf, indexesMax, kvErrors, type NamedKeyspace } from '@orbitkv/kv'
-import { clusterVersions, type Router } from '@orbitkv/routing'
+import { accessKeyOf, indexesMax, type NamedKeyspace } from '@orbitkv/kv'
+import type { Router } from '@orbitkv/routing'
 import { entriesPerRecordMax, entryBytesMax } from '@orbitkv/store'
 import * as v from 'valibot'
 import type { Caller } from '../access.ts'
@@ -45,14 +45,12 @@ export function isTuple(indexKey: Uint8Array): boolean {
   }
 }
 
-/** An older node would ignore the fields of an index, and read or write the keyspace without it. */
-export function requireIndexes(router: Router, keyspace: NamedKeyspace | undefined): void {
+export function requireKeyspace(keyspace: NamedKeyspace | undefined): void {
   if (keyspace === undefined) throw httpErrors.bad_request({ problem: 'an index needs a keyspace' })
-  if (router.clusterVersion < clusterVersions.fifth) throw kvErrors.indexes_unavailable()
 }
 
-export function authorizeIndex(router: Router, caller: Caller, keyspace: NamedKeyspace | undefined): void {
-  requireIndexes(router, keyspace)
+export function authorizeIndex(caller: Caller, keyspace: NamedKeyspace | undefined): void {
+  requireKeyspace(keyspace)
   caller.authorizePrefix('orbit.range', accessKeyOf(keyspace, noBytes))
 }
 
@@ -88,7 +86,7 @@ export function keyspaceRoute(router: Router): Route {
       // Every client asks for a description, so that of a user who has only some keys is not logged as a denial.
       if (action === 'describe' && !caller.mayRead('orbit.range', root, true))
         return { json: { mayChange: false, shards: [] } }
-      authorizeIndex(router, caller, keyspace)
+      authorizeIndex(caller, keyspace)
       if (action !== 'describe' && action !== 'check') caller.authorizeWritingPrefix(root)
       const mayChange = caller.mayWritePrefix(root)
       const allowed = action === 'describe' && !mayChange ? { action, keyspace } : body

@@ -10,7 +10,6 @@ import {
   type GroupMember,
   type KeyWrite,
   type Lane,
-  type NamedKeyspace,
   type Outcome,
   type SnapshotRead,
   type Write,
@@ -35,12 +34,10 @@ import { type Route, rawBody, route } from '../route.ts'
 import { fewGetsMax } from './batches.ts'
 import {
   type CallRequest,
-  idempotencyMsDefault,
+  deadlineHelp,
   idempotencyOf,
-  keyspaceOf,
-  keyspaceQuery,
   orderOf,
-  requireUpgradedCluster,
+  retentionOf,
   sessionHeader,
   snapshotQuery,
   withSession,
@@ -68,7 +65,7 @@ function readRoute(router: Router): Route {
     path: packedReadPath,
     name: 'packedRead',
     summary: 'Run independent reads that are given in binary',
-    query: v.strictObject({ ...snapshotQuery, ...keyspaceQuery, ifCached: v.optional(queryFlag) }),
+    query: v.strictObject({ ...snapshotQuery, ifCached: v.optional(queryFlag) }),
     headers: sessionHeader,
     body: rawBody,
     reply: 'bytes',
@@ -80,11 +77,10 @@ function readRoute(router: Router): Route {
     },
     handle(request) {
       const { caller, query } = request
-      const common = keyspaceOf(router, query)
       const operations = unpack(router, request.body)
       const takesSnapshots = operations[0]?.takesSnapshot
       const batch = new PackedBatch(caller, operations, (operation): Get => {
-        const { op, key, keysOnly, keyspace = common, at, takesSnapshot } = operation
+        const { op, key, keysOnly, keyspace, at, takesSnapshot } = operation
         if (op !== 'get') throw httpErrors.bad_request({ problem: `${op} is not a read` })
         if (takesSnapshot !== takesSnapshots || ((at ?? takesSnapshot) !== undefined && query.snapshot !== undefined))
           throw httpErrors.bad_request({ problem: 'the gets of a request differ in how they get their snapshot' })
@@ -128,25 +124,26 @@ function writeRoute(router: Router): Route {
     path: packedWritePath,
     name: 'packedWrite',
     summary: 'Run independent writes that are given in binary',
-    query: v.strictObject({ ...writeQuery, ...keyspaceQuery, after: v.optional(idempotencyKey) }),
-    headers: { 'Orbit-Sequence': 'CLIENT.LANE.SEQUENCE; repeated writes with it return their first results' },
+    query: v.strictObject({ ...writeQuery, after: v.optional(idempotencyKey) }),
+    headers: {
+      'Orbit-Sequence': 'CLIENT.LANE.SEQUENCE; repeated writes with it return their first results',
+      ...deadlineHelp,
+    },
     body: rawBody,
     reply: 'bytes',
     intake: new Intake(router.clock, { places: writePlaces, router }),
     keepsOrder: true,
     async handle(request) {
-      requireUpgradedCluster(router)
       const { caller, query } = request
-      const common = keyspaceOf(router, query)
       const operations = unpack(router, request.body)
       if (operations.some((operation) => operation.idempotencyKey !== undefined))
-        return await writeWithReceipts(router, request, operations, common)
-      const batch = new PackedBatch(caller, operations, (operation) => admitMember(router, caller, operation, common))
+        return await writeWithReceipts(router, request, operations)
+      const batch = new PackedBatch(caller, operations, (operation) => admitMember(caller, operation))
       const writes = batch.admitted
       const lane = laneOf(request)
       // The client may send a refused write again, so no later write may follow this request yet.
       const name = batch.isWhole ? request.headers[sequenceHeader] : undefined
-      const order = orderOf(router, request, name, query.after === undefined ? undefined : [query.after])
+      const order = orderOf(request, name, query.after === undefined ? undefined : [query.after])
       const outcomes = await withSession(router, request, (session) => session.writeGroup(writes, lane, order))
       return batch.reply(outcomes.map((outcome, at) => writeResultOf(writes[at]!, outcome)))
     },
@@ -158,12 +155,11 @@ async function writeWithReceipts(
   router: Router,
   request: CallRequest,
   operations: readonly IndexedOperation[],
-  common: NamedKeyspace | undefined,
 ): Promise<{ bytes: Uint8Array }> {
   const batch = new PackedBatch(request.caller, operations, (operation): [KeyWrite, Write] => {
     if (operation.idempotencyKey === undefined)
       throw httpErrors.bad_request({ problem: 'all writes of a request or none must have an idempotency key' })
-    const write = admitKeyWrite(request.caller, operation, common)
+    const write = admitKeyWrite(request.caller, operation)
     const { key, keyspace, ifRevision } = write
     const conditions = ifRevision === undefined ? [] : [{ key, keyspace, revisionIn: [ifRevision] }]
     const idempotency = idempotencyOf(request, operation.idempotencyKey)
@@ -173,22 +169,17 @@ async function writeWithReceipts(
   return batch.reply(outcomes.map((outcome, at) => writeResultOf(batch.admitted[at][0], outcome)))
 }
 
-function admitMember(
-  router: Router,
-  caller: Caller,
-  operation: IndexedOperation,
-  common: NamedKeyspace | undefined,
-): GroupMember {
+function admitMember(caller: Caller, operation: IndexedOperation): GroupMember {
   const { op, index, key, keyspace, value, ttl, lease, write } = operation
   if (write !== undefined) {
     if (write.operations.length === 0 || write.after !== undefined || write.conditions.some(({ scan }) => scan))
       throw httpErrors.bad_request({
         problem: 'a write with a range, with `after` or without operations needs /v1/txn',
       })
-    const { conditions, mutations, intent } = withClaims(admitWrite(router, caller, unpackWrite(write)))
+    const { conditions, mutations, intent } = withClaims(admitWrite(caller, unpackWrite(write)))
     return { op: 'write', index, conditions, mutations, intent, follows: write.intent === 'next merge' }
   }
-  if (op !== 'increment') return admitKeyWrite(caller, operation, common)
+  if (op !== 'increment') return admitKeyWrite(caller, operation)
   const [, codec, step] = (value!.length < 64 && incrementPattern.exec(String.fromCharCode(...value!))) || []
   if (codec === undefined || keyspace === undefined)
     throw httpErrors.bad_request({ problem: 'an increment needs a keyspace, a codec and a step' })
@@ -200,10 +191,10 @@ function admitMember(
   return { op, index, key, keyspace, codec, step, ttl, lease }
 }
 
-function admitKeyWrite(caller: Caller, operation: IndexedOperation, common: NamedKeyspace | undefined): KeyWrite {
-  const { op, index, ifRevision, keyspace = common } = operation
+function admitKeyWrite(caller: Caller, operation: IndexedOperation): KeyWrite {
+  const { op, index, ifRevision } = operation
   if (op !== 'put' && op !== 'delete') throw httpErrors.bad_request({ problem: `${op} is not a write` })
-  const write = toMutation(operation, keyspace) as Mutable<KeyWrite>
+  const write = toMutation(operation) as Mutable<KeyWrite>
   authorizeMutation(caller, write)
   write.index = index
   if (ifRevision !== undefined) write.ifRevision = ifRevision
@@ -213,13 +204,12 @@ function admitKeyWrite(caller: Caller, operation: IndexedOperation, common: Name
 type Mutable<Type> = { -readonly [Name in keyof Type]: Type[Name] }
 
 /** A lane is scoped to the user, whose name cannot contain a space. */
-function laneOf({ caller, headers, query }: CallRequest): Lane | undefined {
-  const header = headers[sequenceHeader]
+function laneOf(request: CallRequest): Lane | undefined {
+  const header = request.headers[sequenceHeader]
   if (header === undefined) return undefined
   const [, lane, sequence] = /^([\w-]{1,64}\.\d{1,9})\.(\d{1,15})$/.exec(String(header)) ?? []
   if (lane === undefined) throw httpErrors.bad_request({ problem: 'Orbit-Sequence must be CLIENT.LANE.SEQUENCE' })
-  const retainMs = query.idempotencyTtl ?? idempotencyMsDefault
-  return { key: `${caller.user.name} ${lane}`, sequence: Number(sequence), retainMs }
+  return { key: `${request.caller.user.name} ${lane}`, sequence: Number(sequence), ...retentionOf(request) }
 }
 
 function writeResultOf(write: GroupMember, outcome: Outcome): PackedResult {

@@ -3,7 +3,7 @@
 import { andThen } from '@orbitkv/base'
 import { compileGlob, type Glob } from '@orbitkv/bytes'
 import { type Entry, type KeyRange, kvErrors, type Page, type Scan, toKeyRange } from '@orbitkv/kv'
-import { clusterVersions, Intake, type Router } from '@orbitkv/routing'
+import { Intake, type Router } from '@orbitkv/routing'
 import type { TimeSlice } from '@orbitkv/runtime'
 import { type IndexedOperation, type PackedPage, packedScanPath, sharedScanEntriesMax } from '@orbitkv/wire'
 import * as v from 'valibot'
@@ -73,8 +73,8 @@ function rangeRoute(router: Router): Route {
       if (match !== undefined && !keysOnly) throw httpErrors.bad_request({ problem: 'match needs keysOnly' })
       const glob = match === undefined ? undefined : compileGlob(match)
       const { index: name, indexVersion: version, partial: isPartial } = request.query
-      const scan = admitScan(router, request.caller, toKeyRange(request.query), {
-        keyspace: keyspaceOf(router, request.query),
+      const scan = admitScan(request.caller, toKeyRange(request.query), {
+        keyspace: keyspaceOf(request.query),
         index: name === undefined ? undefined : { name, version, isPartial },
         limit: glob === undefined ? limit : matchedKeysMax,
         reverse,
@@ -89,9 +89,9 @@ function rangeRoute(router: Router): Route {
   })
 }
 
-function admitScan(router: Router, caller: Caller, range: KeyRange, given: Omit<Scan, 'range'>): Scan {
+function admitScan(caller: Caller, range: KeyRange, given: Omit<Scan, 'range'>): Scan {
   const { keyspace, index, limit, reverse, keysOnly } = given
-  if (index !== undefined) authorizeIndex(router, caller, keyspace)
+  if (index !== undefined) authorizeIndex(caller, keyspace)
   else authorizeRange(caller, 'orbit.range', range, keyspace)
   return index === undefined
     ? { range, limit, reverse, keysOnly, keyspace }
@@ -132,7 +132,7 @@ function packedScanRoute(router: Router): Route {
         if (takesSnapshot) caller.authorize('orbit.at')
         const { index, limit, reverse = false } = scan
         if (limit < 1 || limit > pageEntriesMax) validate(pageQuery.limit, String(limit), 'query.limit')
-        return admitScan(router, caller, toKeyRange(scan), { keyspace, index, limit, reverse, keysOnly })
+        return admitScan(caller, toKeyRange(scan), { keyspace, index, limit, reverse, keysOnly })
       })
       const scans = batch.admitted
       if (scans.length === 0) return batch.reply([])
@@ -209,12 +209,12 @@ function snapshotRoute(router: Router): Route {
       caller.authorize('orbit.at')
       const range = toKeyRange(query)
       const json = await withSession(router, request, async (session) => {
-        // The transactions of every released client ask in these two ways. They validate their reads, and must not pay for more.
+        // The transactions of the client ask in these two ways. They validate their reads, and must not pay for more.
         const isForTransaction = (query.key ?? query.gte) !== undefined && query.time === undefined
         if (isForTransaction) return { snapshot: await session.snapshot(range) }
         const { token, isWhole } = await session.wholeSnapshot(range, query.time)
-        // Only a lack of time keeps an upgraded cluster from finding a whole present.
-        const retry = !isWhole && query.time === undefined && router.clusterVersion >= clusterVersions.seventh
+        // Only a lack of time keeps a cluster from finding a whole present.
+        const retry = !isWhole && query.time === undefined
         return { snapshot: token, whole: isWhole, ...(retry && { retry }) }
       })
       return { json }

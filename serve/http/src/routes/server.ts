@@ -84,6 +84,7 @@ function clusterRoute(router: Router, info: ServerInfo): Route {
       nodes: v.array(v.object({ id: v.string(), url: v.string() })),
       slots: v.array(v.object({ first: integer(), last: integer(), shard: integer(), leader: optionalText })),
       clusterVersion: integer(),
+      time: integer(),
       id: optionalText,
       self: optionalText,
     }),
@@ -92,7 +93,8 @@ function clusterRoute(router: Router, info: ServerInfo): Route {
       const leaders = new Map(shards.map((shard) => [shard.id, shard.leader]))
       const slots = router.slots.ranges.map((range) => ({ ...range, leader: leaders.get(range.shard) }))
       const { clusterVersion } = router
-      return { json: { version: info.version, nodes: [...info.nodes()], slots, clusterVersion, id, self } }
+      const time = Math.floor(router.clock.now())
+      return { json: { version: info.version, nodes: [...info.nodes()], slots, clusterVersion, time, id, self } }
     },
   })
 }

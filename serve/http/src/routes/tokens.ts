@@ -1,14 +1,12 @@
 /** Issues and revokes tokens. Both are writes without a key, as granting a lease is. */
 
 import { hour, minute } from '@orbitkv/base'
-import type { Router } from '@orbitkv/routing'
 import * as v from 'valibot'
 import type { Caller } from '../access.ts'
 import { httpErrors } from '../errors.ts'
 import { integer } from '../fields.ts'
 import { type Route, route } from '../route.ts'
 import { type Tokens, tokenPattern } from '../tokens.ts'
-import { requireUpgradedCluster } from './common.ts'
 
 const rules = v.pipe(
   v.array(v.pipe(v.string(), v.maxLength(256))),
@@ -16,12 +14,11 @@ const rules = v.pipe(
   v.description('ACL rules for keys and commands, such as ~user:7:* and +@read'),
 )
 
-export function tokenRoutes(router: Router, tokens: Tokens): Route[] {
+export function tokenRoutes(tokens: Tokens): Route[] {
   const authorize = (caller: Caller): void => {
     caller.authorize('set')
     // A token that could issue tokens could extend its own life.
     if (caller.hasToken) throw httpErrors.forbidden({ user: caller.user.name, what: 'managing tokens with a token' })
-    requireUpgradedCluster(router)
   }
   return [
     route({

@@ -4,7 +4,6 @@ import {
   accessKeyOf,
   type Condition,
   hasRoomForTransactions,
-  type InKeyspace,
   type Intent,
   kvErrors,
   type Mutation,
@@ -26,17 +25,18 @@ import {
   idempotencyOf,
   keyspaceField,
   orderOf,
-  requireUpgradedCluster,
   revisionOfEtag,
   withSession,
 } from './common.ts'
-import { authorizeIndex, indexedField, indexReference, requireIndexes } from './indexes.ts'
+import { authorizeIndex, indexedField, indexReference, requireKeyspace } from './indexes.ts'
 import { toMutation, unpack } from './unpacking.ts'
 
 export const operationsMax = 10_000
 /** Range conditions are checked in one step, which blocks the shard. */
 const rangeKeysMax = 250_000
 const earlierWritesMax = 256
+const intentHelp =
+  'A merge gives way to a transaction that has conflicted; a batch is not repeated. Default: transaction'
 
 export const keyFields = { key: bytes, ...keyspaceField }
 const rangeFields = {
@@ -74,7 +74,7 @@ interface GivenWrite {
   readonly conditions: readonly GivenCondition[]
   readonly operations: readonly Mutation[]
   readonly after?: readonly string[] | undefined
-  readonly intent?: Intent
+  readonly intent?: Intent | undefined
 }
 
 export function transactionRoute(router: Router): Route {
@@ -97,6 +97,7 @@ export function transactionRoute(router: Router): Route {
       ),
       operations: v.pipe(v.array(mutationSchema), v.maxLength(operationsMax, tooMany('writes'))),
       after: v.optional(v.pipe(v.array(idempotencyKey), v.maxLength(earlierWritesMax))),
+      intent: v.optional(v.pipe(v.picklist(['transaction', 'merge', 'batch']), v.description(intentHelp))),
     }),
     unpack(body) {
       if (!isPackedWrite(body)) return undefined
@@ -113,8 +114,8 @@ export function transactionRoute(router: Router): Route {
     intake: new Intake(router.clock, { hasRoom: () => hasRoomForTransactions(router) }),
     async handle(request) {
       const { caller, body } = request
-      const write = admitWrite(router, caller, body)
-      const order = orderOf(router, request, request.headers['orbit-write'], body.after)
+      const write = admitWrite(caller, body)
+      const order = orderOf(request, request.headers['orbit-write'], body.after)
       const giveWayMs = Math.floor((request.query.timeout ?? 0) / 4)
       const { revision, deleted, failedCondition } = await withSession(router, request, (session) =>
         session.write({ kind: 'write', ...write, idempotency: idempotencyOf(request), giveWayMs, order }),
@@ -143,20 +144,17 @@ function toCondition({ key, keyspace, ifRevision, scan }: PackedOperation): Give
 
 /** Checks the caller's rights and the limits of a write. */
 export function admitWrite(
-  router: Router,
   caller: Caller,
   { conditions: given, operations: mutations, intent }: GivenWrite,
 ): Pick<Write, 'conditions' | 'mutations' | 'intent'> {
-  checkClusterVersion(router, given)
-  checkClusterVersion(router, mutations)
-  const conditions = given.map((condition) => admitCondition(router, caller, condition))
+  const conditions = given.map((condition) => admitCondition(caller, condition))
   if (conditions.reduce((sum, one) => sum + ('count' in one ? one.count : 0), 0) > rangeKeysMax) {
     throw httpErrors.body_too_large({ max: rangeKeysMax, unit: 'keys in range conditions' })
   }
   for (const mutation of mutations) {
     authorizeMutation(caller, mutation)
     if (mutation.indexed === undefined) continue
-    requireIndexes(router, mutation.keyspace)
+    requireKeyspace(mutation.keyspace)
     // The entries are conditional on the record's revision, and a refusal may carry the record.
     caller.authorize('get', accessKeyOf(mutation.keyspace, mutation.key))
   }
@@ -167,23 +165,16 @@ function tooMany(what: string): (issue: { readonly received: string }) => string
   return ({ received }) => `the batch or transaction has ${received} ${what}; the limit is ${operationsMax}; split it`
 }
 
-export function checkClusterVersion(
-  router: Router,
-  parts: readonly (InKeyspace & { keepExpiry?: boolean | undefined })[],
-): void {
-  if (parts.some((part) => (part.keyspace ?? part.keepExpiry) !== undefined)) requireUpgradedCluster(router)
-}
-
 export function authorizeMutation(caller: Caller, { op, key, keyspace }: Mutation): void {
   caller.authorize(op === 'put' ? 'set' : 'del', accessKeyOf(keyspace, key), 'write')
 }
 
 /** A condition reveals data, so it needs the right to read. */
-function admitCondition(router: Router, caller: Caller, condition: GivenCondition): Condition {
+function admitCondition(caller: Caller, condition: GivenCondition): Condition {
   const { keyspace } = condition
   if ('range' in condition) {
     const range = toKeyRange(condition.range)
-    if (condition.index !== undefined) authorizeIndex(router, caller, keyspace)
+    if (condition.index !== undefined) authorizeIndex(caller, keyspace)
     else authorizeRange(caller, 'orbit.range', range, keyspace)
     if ('revisionMax' in condition) return { ...condition, range }
     return { ...condition, range, snapshot: parsePosition(condition.snapshot, 'snapshot') }

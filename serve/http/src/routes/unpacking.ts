@@ -1,16 +1,14 @@
-/** What the routes with packed bodies share: the version check, the admission of each operation, and the reply. */
+/** What the routes with packed bodies share: the decoding, the admission of each operation, and the reply. */
 
 import { hasCode, OrbitError } from '@orbitkv/base'
 import type { Mutation, Outcome } from '@orbitkv/kv'
-import { clusterVersions, fromPlainError, type Router } from '@orbitkv/routing'
+import { fromPlainError, type Router } from '@orbitkv/routing'
 import {
   ByteWriter,
   type IndexedOperation,
-  isBeyondVersion1,
   type PackedOperation,
   type PackedResult,
   readOperations,
-  wireErrors,
   writeResult,
 } from '@orbitkv/wire'
 import type { Caller } from '../access.ts'
@@ -23,14 +21,10 @@ const ttlSchema = integer(1, ttlMsMax)
 /** The space reserved for a result or an entry of a page, apart from its key and value. */
 const resultBytes = 32
 
-/** Until every node knows version 3 of the bodies, a node refuses it as an older one would, and the client falls back to JSON. */
 export function unpack(router: Router, body: Uint8Array): IndexedOperation[] {
   // A message to another thread copies the whole buffer under each view, which for a small body is Node's pool.
   const needsCopy = router.slots.shards.length > 1 && body.buffer.byteLength > 2 * body.length
-  const operations = readOperations(needsCopy ? new Uint8Array(body) : body)
-  if (router.clusterVersion < clusterVersions.eighth && operations.some(isBeyondVersion1))
-    throw wireErrors.malformed({ problem: `its operations need cluster version ${clusterVersions.eighth}` })
-  return operations
+  return readOperations(needsCopy ? new Uint8Array(body) : body)
 }
 
 export function checkTtl({ ttl }: PackedOperation): void {
@@ -38,8 +32,8 @@ export function checkTtl({ ttl }: PackedOperation): void {
 }
 
 /** Checks a put or delete as the schema of the JSON routes does. It sets only the fields in use, since they may travel to another node. */
-export function toMutation(operation: PackedOperation, keyspace = operation.keyspace): Mutation {
-  const { key, value, ttl, lease, keepExpiry, indexed } = operation
+export function toMutation(operation: PackedOperation): Mutation {
+  const { key, keyspace, value, ttl, lease, keepExpiry, indexed } = operation
   checkTtl(operation)
   if (indexed?.updates.some(({ before, after }) => !before.every(isTuple) || !after.every(isTuple)))
     throw httpErrors.bad_request({ problem: 'an index key is not an encoded tuple' })

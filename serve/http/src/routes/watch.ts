@@ -1,10 +1,9 @@
 /** Changes as server-sent events. The id of an event is the cursor that resumes after it. */
 
 import { type Change, parsePosition, toKeyRange, type WatchStep, watchRange } from '@orbitkv/kv'
-import { clusterVersions, type Router } from '@orbitkv/routing'
+import type { Router } from '@orbitkv/routing'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import * as v from 'valibot'
-import { httpErrors } from '../errors.ts'
 import { toJsonBytes } from '../fields.ts'
 import { type Route, route, type ServerEvent } from '../route.ts'
 import { authorizeRange, boundFields, keyspaceOf, keyspaceQuery } from './common.ts'
@@ -20,11 +19,7 @@ export function watchRoute(router: Router): Route {
     reply: 'events',
     handle({ caller, query, headers }) {
       const range = toKeyRange(query)
-      const keyspace = keyspaceOf(router, query)
-      // An older node would watch the raw keys instead.
-      if (keyspace !== undefined && router.clusterVersion < clusterVersions.third) {
-        throw httpErrors.unavailable({ reason: 'not every node of the cluster is upgraded yet' })
-      }
+      const keyspace = keyspaceOf(query)
       authorizeRange(caller, 'orbit.watch', range, keyspace)
       const cursor = headers['last-event-id'] || query.cursor
       const after = cursor === undefined ? undefined : parsePosition(String(cursor), 'cursor')

@@ -15,6 +15,7 @@
 
 import { KiB, MiB } from '@orbitkv/base'
 import { type Change, engineErrors } from '@orbitkv/engine'
+import { mayUseReserve } from '@orbitkv/log'
 import { IndexTotal, memoryLeftBytes } from '@orbitkv/runtime'
 import { entryBytesMax } from '../ordered/learned-pool.ts'
 import type { PointIndex } from '../point/point-index.ts'
@@ -111,7 +112,7 @@ export class IndexCap {
         reusableBytes = Math.min(reusableBytes, this.#usage.reusableBytes(keyspace))
       }
     }
-    if (added <= 0 || this.#fits(added, reusableBytes)) return
+    if (added <= 0 || this.#fits(added, reusableBytes) || mayUseReserve(changes)) return
     throw engineErrors.index_full({ bytes: this.#bytes, max: this.#bytesMax })
   }
 

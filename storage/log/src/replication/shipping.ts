@@ -14,10 +14,11 @@ import {
   engineErrors,
   type Fault,
   type FilesHold,
-  isReserveKeyspace,
   type LogReplication,
   type LogSnapshot,
   type QuotaShare,
+  reserveAllows,
+  reserveUseOf,
 } from '@orbitkv/engine'
 import type { Disk } from '@orbitkv/runtime'
 import type { BatchLog } from '../batch-log.ts'
@@ -178,9 +179,9 @@ export class Shipping implements LogReplication {
     const { appendedPosition: position, appendedRevision: revision } = engine
     let previous = { position, revision, epoch: batches.epoch }
     const heads: BatchHead[] = []
-    let mayUseReserve = true
+    let uses = 0
     const visit = (record: LogRecord): void => {
-      if (record.isPut && !isReserveKeyspace(record.keyspace)) mayUseReserve = false
+      uses |= reserveUseOf(record.keyspace, record.isPut)
     }
     for (let offset = shippedPrefixBytes; offset < bytes.length; ) {
       const head = newBatchHead()
@@ -201,7 +202,7 @@ export class Shipping implements LogReplication {
       previous = head
       offset += head.batchBytes
     }
-    return { heads, mayUseReserve }
+    return { heads, mayUseReserve: reserveAllows(uses) }
   }
 
   /** Rewrites the batch that was just copied into the segment, with this log's own durable watermark and checksums. */

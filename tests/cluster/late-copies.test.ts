@@ -1,0 +1,15 @@
+/** A few seeds of late copies in the simulated cluster. They need their own process, since they give the client the simulated clock. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { seedsFor } from '@orbitkv/base'
+import { lateCopiesRun } from './late-copies-run.ts'
+
+// Without deadlines, the kept seeds count an increment twice: after a paused node, and after other faults.
+for (const seed of seedsFor('late copies', { kept: [2, 3], fresh: 1 })) {
+  test(`no write runs twice, seed ${seed}`, async () => {
+    const { failure, answered } = await lateCopiesRun(seed)
+    assert.ifError(failure)
+    assert.ok(answered > 0)
+  })
+}
