@@ -15,7 +15,7 @@ export interface ReplicaCondition {
   readonly ownership: Ownership | undefined
   /** How far the shard's time is ahead of the cluster's, or 0 if that is within the allowed clock offset. */
   readonly timeAheadMs: number
-  /** Set if it leads the shard and backs it up. Cluster version 5. */
+  /** Set if it leads the shard and backs it up. */
   readonly restorableUpTo?: number | undefined
   /** Set if the node's backup target lacks something that was written. */
   readonly backupProblem?: string | undefined
@@ -25,12 +25,12 @@ export interface ReplicaCondition {
 
 export interface NodeCondition {
   readonly problems: readonly NodeProblem[]
-  /** These do not change the cluster's health. Older nodes leave them out. */
+  /** These do not change the cluster's health. */
   readonly warnings?: readonly string[] | undefined
   readonly replicas: ReadonlyMap<number, ReplicaCondition>
-  /** Whether the node has a backup target. Cluster version 5. */
+  /** Whether the node has a backup target. */
   readonly hasBackups?: boolean
-  /** Its `cluster.replicas`. Older nodes leave it out. */
+  /** Its `cluster.replicas`. */
   readonly replicasWanted?: number | undefined
 }
 

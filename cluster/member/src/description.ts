@@ -9,8 +9,8 @@ import type { NodeState } from './membership.ts'
 export interface NodeDescription extends NodeState {
   readonly record: NodeRecord
   readonly replicas: ReadonlyMap<number, ReplicaStatus>
-  /** The ownership of each replica that has been part of a split. A node of cluster version 1 does not send it. */
-  readonly ownership?: ReadonlyMap<number, Ownership>
+  /** The ownership of each replica that has been part of a split. */
+  readonly ownership: ReadonlyMap<number, Ownership>
   readonly elections: number
   readonly hasCoordinator: boolean
 }

@@ -1,5 +1,5 @@
 /**
- * One heartbeat between two workers, for all the shards that one leads and the other follows. Cluster version 3.
+ * One heartbeat between two workers, for all the shards that one leads and the other follows.
  * Spec: docs/formats/peer-v1.md
  *
  * A heartbeat names a roster: a list of shards, each with its election. The roster itself is sent only when it has

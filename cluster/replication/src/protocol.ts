@@ -59,8 +59,8 @@ export interface AttachRequest {
   readonly fence: Fence
   readonly leader: ReplicaId
   readonly epochs: readonly EpochStart[]
-  /** The leader's last position. A node of cluster version 1 does not send it. */
-  readonly head?: number | undefined
+  /** The leader's last position. */
+  readonly head: number
   /** What this node's replica last acknowledged to this leader. */
   readonly acknowledged: Acknowledged | undefined
   /** How long after each `append` the replica must stay out of newer epochs. Absent or 0: the leader takes no lease. */
@@ -70,10 +70,10 @@ export interface AttachRequest {
 export interface ReplicaProtocol {
   status(): ReplicaStatus
   /**
-   * Enters the fence's epoch and returns the log's head. If the head has `lost` or `damage`, the call fails unless
-   * `heedsLoss` is set, because a node of cluster version 1 would ignore those fields.
+   * Enters the fence's epoch and returns the log's head. Callers set `heedsLoss`, without which a replica of 0.10.0
+   * refuses to return a head that has `lost` or `damage`.
    */
-  fence(fence: Fence, heedsLoss?: boolean): Promise<LogHead>
+  fence(fence: Fence, heedsLoss: true): Promise<LogHead>
   /** Appoints this replica as the winner of an election. */
   lead(election: string): Promise<void>
   /** Makes the replica's log a durable prefix of the leader's. */
@@ -83,7 +83,7 @@ export interface ReplicaProtocol {
    * the call first waits. With `isDormant`, the next may take `dormantTicks`.
    */
   append(election: string, committed: number, batches?: Uint8Array, isDormant?: boolean): Promise<number>
-  /** Ends the hold, because this election's leader has given up its lease. A node of cluster version 1 refuses it. */
+  /** Ends the hold, because this election's leader has given up its lease. */
   release(election: string): void
   /** Has a follower fetch a snapshot through `chunk` and replace its store. Returns its new head. */
   install(election: string, transfer: string): Promise<number>
@@ -91,14 +91,14 @@ export interface ReplicaProtocol {
   chunk(node: string, transfer: string): Promise<Uint8Array | undefined>
   /**
    * Returns this replica's copy of a batch, for a peer with a hole in its log. Returns nothing if this replica's
-   * identity is not `replica`. Cluster version 2.
+   * identity is not `replica`.
    */
   batch(position: number, replica: ReplicaId): BatchCopy | undefined
-  /** Valid batches of a damaged replica from a position on, if its log still ends with `head`. Cluster version 2. */
+  /** Valid batches of a damaged replica from a position on, if its log still ends with `head`. */
   batches(position: number, head: LogHead): Uint8Array | undefined
-  /** Searches a damaged replica's files for intact copies of a peer's damaged records. Cluster version 2. */
+  /** Searches a damaged replica's files for intact copies of a peer's damaged records. */
   records(wanted: readonly Remains[]): Promise<(Uint8Array | undefined)[]>
-  /** For a forced recovery: describes its best copy and, unless it is a dry run, makes that its store. Cluster version 2. */
+  /** For a forced recovery: describes its best copy and, unless it is a dry run, makes that its store. */
   salvage(options: { readonly dryRun: boolean }): Promise<SalvagedCopy>
 }
 
@@ -128,7 +128,7 @@ export type CallReplica = <Method extends keyof ReplicaProtocol>(
 export interface Beat {
   readonly shard: number
   readonly election: string
-  /** The shard's next beat may take `dormantTicks`. Cluster version 6. */
+  /** The shard's next beat may take `dormantTicks`. */
   readonly isDormant?: boolean | undefined
   /** False once the leader has stepped down, which may happen within the tick. */
   isWanted(): boolean

@@ -11,15 +11,7 @@ import { assert, hasCode, Mutex } from '@orbitkv/base'
 import type { BatchCopy, Remains } from '@orbitkv/log'
 import type { Store } from '@orbitkv/store'
 import { catchUp, damagedPeers } from './catch-up.ts'
-import {
-  admits,
-  commonPosition,
-  compareEntries,
-  type Entry,
-  type Fence,
-  type LogHead,
-  unbounded,
-} from './core/epochs.ts'
+import { admits, commonPosition, compareEntries, type Entry, type Fence, type LogHead } from './core/epochs.ts'
 import { electionTicks } from './core/progress.ts'
 import { nodeOf, type ReplicaId, votersOf } from './core/quorum.ts'
 import { DamagedStore } from './damaged-store.ts'
@@ -305,13 +297,11 @@ export class Replica implements ReplicaProtocol {
     }
   }
 
-  fence(fence: Fence, heedsLoss = false): Promise<LogHead> {
+  fence(fence: Fence): Promise<LogHead> {
     return this.#mutex.run(async () => {
       if (await this.#raiseFence(fence)) this.#candidacy = fence.election
       await this.#store?.log.sync()
-      const head = this.#head()
-      if (!heedsLoss && (head.lost ?? head.damage) !== undefined) throw this.#notReady()
-      return head
+      return this.#head()
     })
   }
 
@@ -334,7 +324,7 @@ export class Replica implements ReplicaProtocol {
     })
   }
 
-  attach({ fence, leader, epochs, head = unbounded, acknowledged, holdMs = 0 }: AttachRequest): Promise<Acknowledged> {
+  attach({ fence, leader, epochs, head, acknowledged, holdMs = 0 }: AttachRequest): Promise<Acknowledged> {
     return this.#mutex.run(async () => {
       await this.#raiseFence(fence)
       this.#endRole()

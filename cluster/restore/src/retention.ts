@@ -51,7 +51,7 @@ export async function keepFromOf(
   const stepMs = Math.min(reuseMsMax, Math.ceil(keepMs / 10) || 1)
   const request = { set: member.set, keepFrom: Math.floor((clock.now() - keepMs) / stepMs) * stepMs }
   if (!(await hasExpiredBackup(target, member, request.keepFrom))) return 0
-  // Shard 0 may be down, have another target or run an earlier release. This worker then finds the answer, or the error.
+  // Shard 0 may be down or have another target. This worker then finds the answer, or the error.
   const reply = await router
     .call<Partial<Retention>>(0, unarchivedLogName(0), request, { idempotent: true })
     .catch(() => undefined)

@@ -39,7 +39,7 @@ export interface Reply<Value = unknown> {
   readonly value: Value
   /** A revision of the shard that includes all that the call read and wrote: the next `minRevision` of a session. */
   readonly revision: number
-  /** Present only for a timed call that a node of cluster version 3 or later answered. */
+  /** Present only for a timed call. */
   readonly times?: StepTimes
 }
 

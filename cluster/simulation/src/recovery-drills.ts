@@ -25,10 +25,6 @@ export const recoveryDrills: Readonly<Record<string, Drill>> = {
     kill(a)
     start(a, b)
     await assert.rejects(get(b), { code: 'routing.unavailable' })
-    const record = cluster.admin.metadata.get('shards', 0)!
-    const fence = { ...record, epoch: a.running!.node.replica(0).epoch + 1, election: 'of the first release' }
-    await cluster.admin.metadata.update('shards', 0, () => fence)
-    await assert.rejects(cluster.admin.replicasOf(0)(a.name, 'fence', fence), { code: 'replication.not_ready' })
     leader.start()
     await expectRecovered(cluster, 'second')
     assert.deepEqual(cluster.machines.map(identityOf), identities)

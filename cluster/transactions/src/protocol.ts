@@ -9,7 +9,7 @@ export const serviceName = 'transactions'
 /** What one shard does in a transaction. `work` is plain data, which is stored until the transaction ends. */
 export interface Part<Work = unknown> {
   readonly slots: LockedSlots
-  /** If given, the part locks only these keys in its slots. Cluster version 6. */
+  /** If given, the part locks only these keys in its slots. */
   readonly keys?: LockedKeys | undefined
   /** With `all`: the shard's last slot in the coordinator's slot map. The shard must still own that slot. */
   readonly lastSlot?: number
@@ -21,7 +21,7 @@ export interface Vote<Value = unknown> {
   readonly value: Value
   /** The vote depends on a time that the shard's log has not reached, so a check must become a part. */
   readonly mustLog?: boolean
-  /** The shard adds this if the part has waited for a lock. An older coordinator ignores it. */
+  /** The shard adds this if the part has waited for a lock. */
   readonly hasWaited?: boolean
   /**
    * Replaces the part's work from now on. Locks keep no key from expiring, so a vote adds whatever `apply` could not read
@@ -73,7 +73,7 @@ export interface Plan<Work, VoteValue, Value> {
   /** With this, a withdrawal does not end the transaction. It is called if the transaction still waits for a place. */
   readonly onWithdrawn?: () => void
   /**
-   * For work that depends on what other shards hold; cluster version 5. It runs once the slots of `parts` are locked, and
+   * For work that depends on what other shards hold. It runs once the slots of `parts` are locked, and
    * returns the work to prepare instead, by shard. A shard that it leaves out was only read, and logs nothing.
    */
   explore?(ask: Ask<Work, VoteValue>): Promise<ReadonlyMap<number, Work>>
@@ -96,19 +96,19 @@ export interface Prepare extends Part {
   readonly service: string
   /** Whether the transaction has reserved slots here. The message fails if a change of leader has dropped them. */
   readonly isReserved?: boolean
-  /** If false, the reply is undefined when a lock is taken. Default: true. Cluster version 6. */
+  /** If false, the reply is undefined when a lock is taken. Default: true. */
   readonly mayWait?: boolean
-  /** How often the transaction has given up parts. This part replaces that of an earlier round. Cluster version 6. */
+  /** How often the transaction has given up parts. This part replaces that of an earlier round. */
   readonly round?: number
 }
 
-/** Locks slots in memory only, and returns a vote if `work` is defined. Cluster version 5. */
+/** Locks slots in memory only, and returns a vote if `work` is defined. */
 export interface Reserve extends Omit<Prepare, 'kind'> {
   readonly kind: 'reserve'
   readonly mayWait: boolean
 }
 
-/** Returns a vote, or undefined if the part's locks are taken or the vote must be logged. Cluster version 6. */
+/** Returns a vote, or undefined if the part's locks are taken or the vote must be logged. */
 export interface Check extends Part {
   readonly kind: 'check'
   readonly service: string
@@ -121,11 +121,11 @@ export type Message =
   /** `revision` is that of the decision. */
   | { readonly kind: 'commit'; readonly id: string; readonly revision: number }
   | { readonly kind: 'abort'; readonly id: string }
-  /** Gives up a part of this round or an earlier one. The transaction goes on. Cluster version 6. */
+  /** Gives up a part of this round or an earlier one. The transaction goes on. */
   | { readonly kind: 'release'; readonly id: string; readonly round: number }
   /** To a coordinator, which returns the ids that will never commit. */
   | { readonly kind: 'inquire'; readonly ids: readonly string[] }
-  /** To a coordinator: the caller of this transaction has gone. Cluster version 8. */
+  /** To a coordinator: the caller of this transaction has gone. */
   | { readonly kind: 'withdraw'; readonly ticket: string }
 
 /** The reply to `prepare`, `check` and `commit`. `revision` includes what the step wrote. */

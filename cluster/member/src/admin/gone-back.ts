@@ -61,7 +61,7 @@ function hasCopy({ replicas }: Decision): boolean {
 /** The shards whose slots the most advanced copy of this one still has. */
 function childrenIn({ config, nodes }: Survey, { id, replicas }: Decision): number[] {
   const [best] = replicas.toSorted((a, b) => compareEntries(b.head, a.head))
-  const owned = nodes.find(({ node }) => node === nodeOf(best.head.replica))!.ownership?.get(id)
+  const owned = nodes.find(({ node }) => node === nodeOf(best.head.replica))!.ownership.get(id)
   return new SlotMap(config.slots).shards.filter((child) => hasSlotsOf(child, id, owned, config.slots))
 }
 

@@ -36,7 +36,7 @@ export function planInheritance(
   const [best] = others
     // Only a store that is open reports a time, and its slots.
     .filter((plan) => plan.source === 'replica' && plan.time !== undefined && endOf(plan) > revisionMin)
-    .filter((plan) => hasSlotsOf(id, plan.id, holderOf(plan).ownership?.get(plan.id), config.slots))
+    .filter((plan) => hasSlotsOf(id, plan.id, holderOf(plan).ownership.get(plan.id), config.slots))
     .sort((a, b) => endOf(b) - endOf(a))
   if (best === undefined) return undefined
   const { id: parent, standby: _standby, ...copy } = best

@@ -1,4 +1,4 @@
-/** The messages that make a snapshot of all shards. They need cluster version 7. Spec: docs/formats/transactions-v1.md */
+/** The messages that make a snapshot of all shards. Spec: docs/formats/transactions-v1.md */
 
 import type { Router, SlotAssignment, SlotMap } from '@orbitkv/routing'
 import { serviceName } from '../protocol.ts'

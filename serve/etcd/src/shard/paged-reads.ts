@@ -11,10 +11,7 @@ import type { Compaction } from './compaction.ts'
 import { type RangePart, type RangeRest, ReadBudget, readRange, scanRange } from './range.ts'
 import type { State } from './state.ts'
 
-/**
- * `mayPage` is set by a listener that accepts a partial result, and can continue from that result's `rest`. A leader
- * of cluster version 1 ignores the flag and returns everything.
- */
+/** `mayPage` is set by a listener that accepts a partial result, and can continue from that result's `rest`. */
 export interface MayPage {
   readonly mayPage?: boolean
 }

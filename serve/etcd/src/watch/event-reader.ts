@@ -22,7 +22,7 @@ export class EventReader {
   readonly #backend: Backend
   readonly #streams = new Set<AuthorizedStream>()
   readonly #unchecked = new Set<AuthorizedStream>()
-  /** The last version of the users and roles that the shard reported. A leader of cluster version 1 reports none. */
+  /** The last version of the users and roles that the shard reported. */
   #accessVersion: string | undefined
   #checking: Promise<void> | undefined
 

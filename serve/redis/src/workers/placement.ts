@@ -91,10 +91,7 @@ export function cursorStepOf({ isCluster, slots }: Pick<Placement, 'isCluster' |
 /** The shard on which a SCAN with this cursor continues. */
 export function cursorShard(text: string, placement: Pick<Placement, 'isCluster' | 'slots'>): number {
   if (!/^\d{1,20}$/.test(text)) return 0
-  const { length } = placement.slots.shards
-  // Nodes before cluster version 3 issue cursors in steps of 1,024, which divides the step of later ones.
-  const step = placement.isCluster && length <= 1024 ? 1024 : cursorStepOf(placement)
-  return Number(BigInt(text) % BigInt(step)) % length
+  return Number(BigInt(text) % BigInt(cursorStepOf(placement))) % placement.slots.shards.length
 }
 
 export function mapOf({ workers }: Topology, slots: SlotMap, ownShard: number): ClusterMap {

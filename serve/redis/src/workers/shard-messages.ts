@@ -33,7 +33,7 @@ export interface Piece extends Pick<Work, 'database' | 'protocol'> {
   readonly words: Words
 }
 
-/** One shard's share of a rehearsed transaction (server/rehearsal.ts). Cluster version 5. */
+/** One shard's share of a rehearsed transaction (server/rehearsal.ts). */
 export interface PieceWork {
   /** The time that the pieces see, whenever they run. */
   readonly nowMs: number
@@ -64,7 +64,7 @@ export interface Await {
   readonly waiter: string
   readonly database: number
   readonly keys: Words
-  /** Wait while the keys have this revision, instead of while they are absent, and return a `KeyState`. Cluster version 5. */
+  /** Wait while the keys have this revision, instead of while they are absent, and return a `KeyState`. */
   readonly seen?: number
 }
 
@@ -74,14 +74,14 @@ export interface KeyState {
   readonly type: string
 }
 
-/** `exec` needs each command's keys on one shard. `rehearse` does not, and needs cluster version 5. */
+/** `exec` needs each command's keys on one shard. `rehearse` does not. */
 export type RedisRequest =
   | {
       readonly kind: 'exec' | 'rehearse'
       readonly work: Work
       /** How long the sender waits. */
       readonly timeoutMs?: number
-      /** The name by which the sender reports a reset of its connection. From cluster version 8. */
+      /** The name by which the sender reports a reset of its connection. */
       readonly ticket?: string | undefined
       /** When it reached the sender, on the wall clock. */
       readonly arrivedMs?: number

@@ -21,9 +21,9 @@ interface Report {
   readonly hasFailed: boolean
   /** The shards that the node leads. */
   readonly shards: readonly ShardStatus[]
-  /** The node's own report of its condition. Absent outside a cluster, and for nodes of cluster version 1. */
+  /** The node's own report of its condition. Absent outside a cluster. */
   readonly condition?: NodeCondition | undefined
-  /** Those of `condition`, and those that need no cluster. Absent for a node that has not been upgraded yet. */
+  /** Those of `condition`, and those that need no cluster. */
   readonly problems?: NodeProblem[]
   readonly warnings?: string[]
   readonly http2?: ReturnType<typeof http2Of>
