@@ -95,7 +95,12 @@ export const brokenSnapshotRules: Readonly<Record<string, readonly [found: RegEx
     'state.id !== id) return undefined',
     'state.id !== id) return this.#shard.store.owner.revision',
   ],
-  'past-ignores-unapplied-parts': [/half a transfer/, 'snapshots/past.ts', 'endsOfParts.get(other)?.get(id) ?? 0', '0'],
+  'past-ignores-unapplied-parts': [
+    /half a transfer|not serializable/,
+    'snapshots/past.ts',
+    'endsOfParts.get(other)?.get(id) ?? 0',
+    '0',
+  ],
 }
 
 /** Breaks of the Redis server's part in those rules. */
