@@ -8,7 +8,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { OrbitError, Random } from '@orbitkv/base'
+import { hasCode, OrbitError, Random } from '@orbitkv/base'
 import { checkLists, type HistoryTransaction, type ListOperation } from '@orbitkv/checker'
 import { connectWith } from '@orbitkv/client/connect'
 import { kvService } from '@orbitkv/kv'
@@ -86,6 +86,10 @@ function disturbMessages({ host: { router }, process }: RunningWorker, random: R
     if (random.chance(kind === 'close' ? 2 : 6)) await process.sleep(random.below(kind === 'open' ? 200 : 50))
     return call(shard, service, request, options)
   }
+}
+
+function unlessNotWhole(error: unknown): undefined {
+  if (!hasCode(error, 'store.snapshot_not_whole')) throw error
 }
 
 function keyspacesOf(db: Client) {
@@ -206,16 +210,16 @@ class ReportWorkload {
   readonly #present = async (): Promise<void> => {
     const { clock } = this.#cluster
     const startedAt = clock.monotonic()
-    const snapshot = await this.#db.snapshot()
+    const snapshot = await this.#db.snapshot().catch(unlessNotWhole)
     const endedAt = clock.monotonic()
-    if (snapshot.isWhole === false) return assert.equal(this.#weather.phase, 'faulty', 'a snapshot is not whole')
+    if (snapshot === undefined) return assert.equal(this.#weather.phase, 'faulty', 'a snapshot is not whole')
     this.#history.push({ operations: await this.#readAt(snapshot), outcome: 'committed', startedAt, endedAt })
   }
 
   readonly #past = async (): Promise<void> => {
     const { clock, random } = this.#cluster
-    const snapshot = await this.#db.snapshot({ at: new Date(clock.now() - random.below(200)) })
-    if (snapshot.isWhole === false) return assert.notEqual(this.#weather.phase, 'healthy', 'the past is not whole')
+    const snapshot = await this.#db.snapshot({ at: new Date(clock.now() - random.below(200)) }).catch(unlessNotWhole)
+    if (snapshot === undefined) return assert.notEqual(this.#weather.phase, 'healthy', 'the past is not whole')
     this.#pastReads.push({ operations: await this.#readAt(snapshot), outcome: 'committed', startedAt: 0, endedAt: 0 })
   }
 
