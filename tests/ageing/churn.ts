@@ -126,7 +126,7 @@ function finishedOrders(instrument: string, user: string, price: number): OrderC
     { type: 'place', side: 'buy', ...cancelled, ...terms },
     { type: 'place', side: 'sell', ...filled, ...terms },
     { type: 'cancel', ...cancelled },
-    { type: 'fill', ...filled, ...terms },
+    { type: 'fill', ...filled, ...terms, version: 1 },
   ]
 }
 

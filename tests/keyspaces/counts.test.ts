@@ -109,7 +109,7 @@ test('a cursor shows the past only to a user who may read it', async (t) => {
     await assert.rejects(db.page({ cursor: bad }), { code: 'kv.bad_token' })
 })
 
-test('a minified function downloads each record once, and one that disagrees anywhere counts correctly', async (t) => {
+test('a minified function downloads each record once, and one that disagrees anywhere is refused', async (t) => {
   const { db, client } = await start(t, 1)
   let decoded = 0
   const decode: Codec<string>['decode'] = (bytes, offset, length) => {
@@ -130,18 +130,8 @@ test('a minified function downloads each record once, and one that disagrees any
   for (let round = 0; round < 10; round++) assert.equal(await minified.count(), 300)
   assert.ok(decoded < 200, `${decoded} values were decoded`)
 
-  t.mock.method(process, 'emitWarning', () => {})
-  const changed = ticketsOf(await client(), (_, id) => (id % 100 === 5 ? undefined : 'open')).index('byStatus')
-  for (let round = 0; round < 2; round++) assert.equal(await changed.count(), 297)
-
-  const late = ticketsOf(await client(), (x, id) => (id === 299 || x.endsWith('!') ? undefined : 'open')).index(
-    'byStatus',
-  )
-  assert.equal(await late.count(), 299)
-  assert.equal(await late.count({ limit: 1, reverse: true }), 1)
-  assert.equal(await late.count({ limit: 0 }), 0)
-  await tickets.delete(299)
-  assert.equal(await late.count(), 299)
-  await tickets.put(200, 'open!')
-  assert.equal(await late.count(), 298)
+  for (const leavesOut of [(id: number) => id % 100 === 5, (id: number) => id === 299]) {
+    const changed = ticketsOf(await client(), (_, id) => (leavesOut(id) ? undefined : 'open')).index('byStatus')
+    for (let round = 0; round < 2; round++) await assert.rejects(changed.count(), { code: 'store.index_changed' })
+  }
 })

@@ -372,7 +372,7 @@ for (const [place, prepare] of Object.entries(places)) {
       const names = db.keyspace('names', texts)
       for (const key of ['a', 'b', 'c']) await names.put(key, key)
       const { cursor } = await names.page({ limit: 1 })
-      assert.equal((await names.page({ prefix: 'c', cursor })).entries.length, 1)
+      assert.equal((await names.page({ gte: 'c', cursor })).entries.length, 1)
       await assert.rejects(names.page({ cursor: 'k.!' }), { code: 'store.bad_range' })
     })
 

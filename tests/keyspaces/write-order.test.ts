@@ -199,6 +199,8 @@ for (const retryWrites of [true, false]) {
   test(`a write behind a stalled put fails at its own shorter timeout, with retryWrites ${retryWrites}`, async (t) => {
     const { db } = await start(t, { retryWrites })
     const texts = db.keyspace('texts', { key: utf8, value: utf8 })
+    // The first write also compares the value codec.
+    await texts.put('b', '')
     const { clock, pass } = simulateTime(t)
     interceptRequests(t, db, () => new Promise(() => {}))
     const writes = [

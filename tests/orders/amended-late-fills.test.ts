@@ -14,6 +14,6 @@ test('a late fill is checked, however often its order has changed', async (t) =>
   const order = { instrument: 'ACME', id }
   for (const price of ['105', '101']) await orders.amend({ ...order, price })
   const report = { ...order, quantity: '1', allowLate: true }
-  await orders.fill({ ...report, price: '101' })
+  await orders.fill({ reportId: crypto.randomUUID(), ...report, price: '101' })
   await assert.rejects(orders.fill({ ...report, price: '1000' }), { code: 'orders.fill_price' })
 })

@@ -33,7 +33,7 @@ async function archiveWithInterruption(t: TestContext, open: () => Promise<Archi
   const store: Archive['store'] = (...args) => real.store(...args).then(() => Promise.reject(new Error('reply lost')))
   const embedded = await Embedded.open(t, { ...manual, archive: { ...real, store } })
   await embedded.orders.place(awkward)
-  await embedded.orders.fill({ instrument, id: 1, quantity: '0.5' })
+  await embedded.orders.fill({ reportId: crypto.randomUUID(), instrument, id: 1, quantity: '0.5' })
   await finishOrders(embedded.orders, 'a', 300)
   const before = await embedded.orders.get({ instrument, id: 1 })
   await assert.rejects(embedded.orders.archiveNow(), { code: 'orders.archive_unavailable' })
@@ -58,7 +58,7 @@ async function archiveWithInterruption(t: TestContext, open: () => Promise<Archi
   // Another store has other orders under the same ids.
   const other = await Embedded.open(t, { ...manual, archive: await open() })
   await other.orders.place(placement('first', { instrument }))
-  await other.orders.fill({ instrument, id: 1, quantity: '0.5' })
+  await other.orders.fill({ reportId: crypto.randomUUID(), instrument, id: 1, quantity: '0.5' })
   await finishOrders(other.orders, 'c', 300)
   await assert.rejects(other.orders.archiveNow(), { code: 'orders.archive_mismatch' })
   assert.equal(await backlog(other.orders), 301)
@@ -78,7 +78,12 @@ async function continueAfterRestores(t: TestContext, open: () => Promise<Archive
   const issued = new Set<string>()
   for (const [round, quantity] of ['0.5', '1', '1.5'].entries()) {
     const { orders } = embedded
-    const { sequence } = await orders.fill({ instrument: 'BTC', id: pending.id, quantity })
+    const { sequence } = await orders.fill({
+      reportId: crypto.randomUUID(),
+      instrument: 'BTC',
+      id: pending.id,
+      quantity,
+    })
     await finishOrders(orders, `round ${round} `, 3)
     const unseen = await orders.place(placement('new instrument', { instrument: 'ETH' }))
     for (const name of [`BTC ${sequence}`, `ETH ${unseen.id}`]) assert.ok(!issued.has(name) && issued.add(name), name)

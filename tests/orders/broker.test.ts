@@ -118,7 +118,7 @@ test('a server', async (t) => {
   const folder = temporaryFolder(t).path
   writeFileSync(join(folder, 'orders.toml'), `operators = ["backend"]\n${rulesFile}[archive]\nparquet = "archive"\n`)
   const users = {
-    backend: '~orders:* +get +set',
+    backend: '~orders:* +get +set +orbit.operator',
     blind: '~* +@all -get',
     typed: '~* +@string',
     chart: '~orders:BTC +orbit.depth',
@@ -141,7 +141,7 @@ test('a server', async (t) => {
     assert.equal((await post('reduce', { quantity: '1', reportId: 'r1' })).json.duplicate, false)
     assert.equal((await orders.reduce({ ...first, quantity: '1', reportId: 'r1' })).duplicate, true)
     const own: object = { reportId: 7, allowLate: 'no' }
-    await assert.rejects(orders.fill({ ...first, quantity: '99', ...own }), { code: 'orders.overfill' })
+    await assert.rejects(orders.fill({ ...first, quantity: '99', ...own }), { code: 'orders.bad_request' })
     await orders.cancel({ ...first, ...own })
     await orders.archiveNow()
     const late = { quantity: '2', reportId: 'r2', allowLate: true }
@@ -191,8 +191,10 @@ test('a server', async (t) => {
       refused.map(() => 403),
     )
     const all = [...market, ...others]
+    // Without the right of an operator, the token finds only the orders of its own user.
+    assert.deepEqual(await statusesOf(['~orders:BTC', '+get'], others), [403, 200, 404, 404, 200, 403])
     assert.deepEqual(
-      await statusesOf(['~orders:BTC', '+get'], all),
+      await statusesOf(['~orders:BTC', '+get', '+orbit.operator'], all),
       all.map(() => 200),
     )
   })

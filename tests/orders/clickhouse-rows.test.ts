@@ -77,7 +77,7 @@ async function finishWideOrders(t: TestContext, options: ClickHouseOptions) {
   const quantities = { ETH: hundredEther, BTC: '2', MAX: widest }
   for (const [instrument, quantity] of Object.entries(quantities)) {
     await orders.place(placement('a', { instrument, quantity, price: '1' }))
-    await orders.fill({ instrument, id: 1, quantity })
+    await orders.fill({ reportId: crypto.randomUUID(), instrument, id: 1, quantity })
   }
   return orders
 }
@@ -92,7 +92,8 @@ async function continuesAfterRestore(t: TestContext, url: string, query: Query):
     const instruments = { '*': { tick: '1', lot: '1' } }
     const orders = await openOrders(store, { instruments, archive, archiveIntervalMs: 3_600_000 })
     const place = (name: string) => orders.place(placement(name, { instrument, quantity: '1', price: '1' }))
-    const fill = ({ id }: { readonly id: number }) => orders.fill({ instrument, id, quantity: '1' })
+    const fill = ({ id }: { readonly id: number }) =>
+      orders.fill({ reportId: crypto.randomUUID(), instrument, id, quantity: '1' })
     return { store, orders, place, fill, close: () => orders.close().then(() => store.close()) }
   }
   const original = await start('original')

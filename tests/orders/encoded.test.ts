@@ -2,12 +2,10 @@
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
-import { AccessRegistry, Catalogue } from '@orbitkv/access'
 import { Random, seedsFor } from '@orbitkv/base'
 import { requestSplit } from '@orbitkv/cluster'
-import { GrpcClient } from '@orbitkv/grpc'
 import { type Command, EncodedCommands, EncodedOrders, Orders, ordersService } from '@orbitkv/orders'
-import { listenOrders, ordersMethods } from '@orbitkv/orders-api'
+import { ordersMethods } from '@orbitkv/orders-api'
 import { realClock } from '@orbitkv/runtime'
 import { hostStore } from '@orbitkv/shard'
 import { SimulatedCluster } from '@orbitkv/simulation'
@@ -45,8 +43,8 @@ function randomCommand(random: Random): Command {
     { type: 'place', instrument, user, clientOrderId, side, price, quantity, data },
     { type: 'place', instrument, user, clientOrderId, side, price: '100', quantity: '9', expiresAt: 2 ** 44 },
     { type: 'amend', instrument, id: id(), price, version },
-    { type: 'reduce', instrument, user, clientOrderId, quantity },
-    { type: 'fill', instrument, id: id(), user, quantity },
+    { type: 'reduce', instrument, user, clientOrderId, quantity, version },
+    { type: 'fill', instrument, id: id(), user, quantity, reportId: `r${id()}` },
     {
       type: 'trade',
       instrument,
@@ -86,39 +84,6 @@ test('a field that the server does not know is refused, and so is a damaged requ
   assert.throws(() => new EncodedCommands(Buffer.from([...valid, 0x18, 1]), operator), refused)
   for (let length = 1; length < valid.length; length++)
     assert.throws(() => new EncodedCommands(valid.subarray(0, length), operator), refused)
-})
-
-test('while the cluster has old nodes, a stream sends objects, one batch at a time', async (t) => {
-  const router = await host(t)
-  router.clusterVersion = 1
-  const kinds = new Set<string>()
-  let [inFlight, inFlightMax] = [0, 0]
-  const call = router.call.bind(router)
-  router.call = <Value>(...args: Parameters<typeof call>) => {
-    kinds.add((args[2] as { kind: string }).kind)
-    inFlightMax = Math.max(inFlightMax, ++inFlight)
-    return call<Value>(...args).finally(() => inFlight--)
-  }
-  const server = await listenOrders({
-    ...{ orders: new Orders(router), encoded: new EncodedOrders(router), operators: new Set(['default']) },
-    ...{ host: '127.0.0.1', port: 0, tls: undefined, clock: realClock, isProtected: true, onError: assert.ifError },
-    access: new AccessRegistry(new Catalogue([{ name: 'set', classes: ['write'], isOpen: false }])),
-  })
-  const client = new GrpcClient(`http://127.0.0.1:${server.port}`)
-  t.after(() => {
-    client.close()
-    return server.close()
-  })
-  const stream = client.stream(ordersMethods.executeStream)
-  const cancel = { type: 'cancel', instrument: 'BTC', id: 1 } as const
-  stream.send({ commands: [placement('a', { expiresAt: 2 ** 44, quantity: '0.001' })] })
-  stream.send({ commands: [cancel], atomic: true })
-  stream.send({ commands: [cancel] })
-  stream.end()
-  const outcomes = []
-  for await (const { results, error } of stream.responses) outcomes.push(error?.code ?? results[0]!.state)
-  assert.deepEqual(outcomes, ['open', 'orders.upgrade_pending', 'cancelled'])
-  assert.deepEqual([[...kinds], inFlightMax], [['execute'], 1])
 })
 
 for (const seed of seedsFor('order stream', { kept: [1251497034], fresh: 0 })) {

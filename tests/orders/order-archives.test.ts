@@ -29,7 +29,9 @@ async function withFills(t: TestContext, archive: Archive, count: number) {
   const orders = await openOrders(store, { ...options, archive })
   t.after(() => orders.close())
   await orders.place({ instrument, user: 'ann', clientOrderId: 'a', side: 'buy', price: '1', quantity: '1000000' })
-  await orders.execute(Array(count).fill({ type: 'fill', instrument, id: 1, quantity: '1' }))
+  await orders.execute(
+    Array.from({ length: count }, (_, n) => ({ type: 'fill', instrument, id: 1, quantity: '1', version: n + 1 })),
+  )
   return { store, orders }
 }
 
@@ -51,7 +53,7 @@ for (const [kind, make] of Object.entries(kinds)) {
     await orders.cancel({ instrument, id: 1 })
     await orders.archiveNow()
     await orders.place({ instrument, user: 'ann', clientOrderId: 'b', side: 'buy', price: '1', quantity: '2' })
-    await orders.fill({ instrument, user: 'ann', clientOrderId: 'b', quantity: '1' })
+    await orders.fill({ reportId: crypto.randomUUID(), instrument, user: 'ann', clientOrderId: 'b', quantity: '1' })
     await orders.archiveNow()
     assert.deepEqual(sizes, [[1, 6000]])
     assert.equal((await orders.get({ instrument, id: 1 }))?.filled, '6000')

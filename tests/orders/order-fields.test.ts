@@ -36,7 +36,10 @@ test('order calls ignore fields that resemble no term, and refuse misspelled one
   for (const field of ['userId', 'account', 'sides'])
     await assert.rejects(orders.cancelAll({ instrument, [field]: 'x' }), { message: /must be spelled/ }, field)
 
-  assert.equal((await orders.execute([{ type: 'reduce', ...target, quantity: '1' }]))[0]?.error, undefined)
+  assert.equal(
+    (await orders.execute([{ type: 'reduce', reportId: crypto.randomUUID(), ...target, quantity: '1' }]))[0]?.error,
+    undefined,
+  )
   assert.equal((await orders.cancel(target)).state, 'cancelled')
   assert.equal(await orders.cancelAll(user), 0)
   await orders.close()
@@ -51,7 +54,7 @@ test("a fill ignores a program's own fields named reportId and allowLate", async
   const part = { instrument, id, quantity: '1', ...own }
   await orders.fill(part)
   await orders.reduce(part)
-  await orders.execute([{ type: 'fill', ...part }])
+  await orders.execute([{ type: 'fill', reportId: crypto.randomUUID(), ...part }])
   const order = await orders.get({ instrument, id })
   assert.deepEqual([order?.filled, order?.remaining], ['2', '2'])
   await orders.close()

@@ -1,12 +1,11 @@
 /** Programs that only read orders or record tables, and programs that misspell an option. */
 
 import assert from 'node:assert/strict'
-import { type TestContext, test } from 'node:test'
-import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
+import { test } from 'node:test'
 import { engineErrors } from '@orbitkv/engine'
 import type { Store } from '@orbitkv/store'
 import { open } from 'orbitkv'
-import { connectOrders, type OrderChange, openOrders, parquetArchive } from 'orbitkv/orders'
+import { connectOrders, openOrders, parquetArchive } from 'orbitkv/orders'
 import { defineTable, openRecords, u32 } from 'orbitkv/records'
 import { temporaryFolder } from '../support/files.ts'
 import { freePort } from '../support/ports.ts'
@@ -15,57 +14,15 @@ import { closeAtEnd, Embedded, instruments, placement } from './harness.ts'
 
 const first = { instrument: 'BTC', id: 1 }
 
-/** Returns a function that takes the messages with this code since its last call. */
-function watchWarnings(t: TestContext, code: string): () => Promise<string[]> {
-  const messages: string[] = []
-  const listener = (warning: Error & { code?: string }) => warning.code === code && messages.push(warning.message)
-  process.on('warning', listener)
-  t.after(() => process.off('warning', listener))
-  return () => nextTurn().then(() => messages.splice(0))
-}
-
-test('a program without the settle function expires nothing until it changes an order', async (t) => {
-  const warnings = watchWarnings(t, 'ORBIT_ORDERS_WITHOUT_SETTLE')
-  const settled: string[] = []
-  const settle = (_: unknown, changes: readonly OrderChange[]) => settled.push(...changes.map(({ type }) => type))
-  const embedded = await Embedded.open(t, { settle })
-  /** The last event of an order, which only a stored change gives. */
-  const lastEventOf = async (id: number) =>
-    (await embedded.orders.history({ instrument: 'BTC', after: 0 })).events.findLast(({ order }) => order.id === id)!
-      .type
-  /** Leaves an order that is past its expiry, and opens the store without `settle`. */
-  async function report(clientOrderId: string): Promise<number> {
-    const expiresAt = Date.now() + 1000
-    const { id } = await embedded.orders.place(placement(clientOrderId, { expiresAt }))
-    await embedded.reopen()
-    await sleep(expiresAt + 300 - Date.now())
-    assert.equal(await lastEventOf(id), 'placed')
-    return id
-  }
-
-  await report('a')
-  assert.equal((await warnings()).length, 1)
-  await embedded.reopen({ settle })
-  await eventually(async () => (await lastEventOf(1)) === 'expired')
-  assert.deepEqual(settled, ['placed', 'expired'])
-
-  const id = await report('b')
-  await embedded.orders.place(placement('c'))
-  await eventually(async () => (await lastEventOf(id)) === 'expired')
-})
-
 test('orders that never had a settle function expire after a restart', async (t) => {
-  const warnings = watchWarnings(t, 'ORBIT_ORDERS_WITHOUT_SETTLE')
   const embedded = await Embedded.open(t)
   await embedded.orders.place(placement('a', { expiresAt: Date.now() + 1000 }))
   const { orders } = await embedded.reopen()
   await eventually(async () => (await orders.get(first))!.state === 'expired')
-  assert.deepEqual(await warnings(), [])
 })
 
 test('orders on a read-only store follow the writer', async (t) => {
   const keep = closeAtEnd(t)
-  const warnings = watchWarnings(t, 'ORBIT_ORDERS_WITHOUT_SETTLE')
   const folder = temporaryFolder(t).path
   const writer = await Embedded.open(t, { settle() {}, archive: await parquetArchive(folder) })
   await writer.orders.place(placement('a'))
@@ -101,7 +58,7 @@ test('orders on a read-only store follow the writer', async (t) => {
 
   await assert.rejects(reader.place(placement('refused')), { code: 'engine.read_only' })
   await writer.orders.archiveNow()
-  await writer.orders.fill({ ...first, quantity: '1', allowLate: true })
+  await writer.orders.fill({ reportId: crypto.randomUUID(), ...first, quantity: '1', allowLate: true })
   await assertSame()
 
   // The reader takes these in several steps.
@@ -119,7 +76,7 @@ test('orders on a read-only store follow the writer', async (t) => {
   assert.ok(changes.mock.calls[0]!.error)
   await writer.orders.place(placement('last'))
   await assertSame()
-  assert.deepEqual([errors, await warnings()], [[], []])
+  assert.deepEqual(errors, [])
 })
 
 test('record tables on a read-only store follow the writer', async (t) => {
@@ -192,7 +149,7 @@ test('a misspelt option is refused', async (t) => {
   await assert.rejects(orders.reduce({ ...fill, ...wrong('reportid') }), refusal)
   const results = await orders.execute([
     { ...fill, ...wrong('reprotId') },
-    { ...fill, ...wrong('strategy') },
+    { ...fill, reportId: 'r', ...wrong('strategy') },
   ])
   assert.partialDeepStrictEqual(results, [{ error: refusal }, { version: 2 }])
   await orders.cancel(first)

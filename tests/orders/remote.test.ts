@@ -36,6 +36,7 @@ async function transcript(orders: RemoteOrders): Promise<unknown[]> {
     ['reduce', { ...target, quantity: '1', version: 1 }],
     ['trade', { ...BTC, tradeId: 't', buyId: 1, sellId: 2, price: '100', quantity: '2' }],
     ['fill', { ...target, quantity: '1' }],
+    ['fill', { ...target, quantity: '1', reportId: 'r' }],
     async () => orders.place({ ...(await orders.get(target))!, clientOrderId: 'again' }),
     ...[
       { id: 1.5 },

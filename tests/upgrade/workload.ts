@@ -89,7 +89,7 @@ export class Workload {
       if (order.state !== 'open') continue
       const { instrument, clientOrderId } = order
       const command = [{ type: 'cancel' }, { type: 'fill', quantity: '2' }, { type: 'fill', quantity: '5' }][index % 3]
-      const body = { commands: [{ ...command, instrument, clientOrderId }] }
+      const body = { commands: [{ ...command, instrument, clientOrderId, version: 1 }] }
       await this.#request('/v1/orders/batch', body)
       order.state = ['cancelled', 'partially_filled', 'filled'][index % 3]
     }

@@ -3,7 +3,8 @@
  * entry points.
  */
 
-import { type Client, type ConnectOptions, connect, databaseOf } from '@orbitkv/client'
+import { type Client, type ConnectOptions, connect } from '@orbitkv/client'
+import { databaseOf } from '@orbitkv/client/database'
 import type { OrbitDatabase } from '@orbitkv/store/database'
 
 /** A database on a server or cluster. */

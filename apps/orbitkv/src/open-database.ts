@@ -2,6 +2,7 @@
 
 import { hasCode } from '@orbitkv/base'
 import type { Client, ConnectOptions } from '@orbitkv/client'
+import { databaseOf } from '@orbitkv/client/database'
 import { realClock } from '@orbitkv/runtime'
 import { EmbeddedDatabase, storeErrors } from '@orbitkv/store'
 import type { OrbitDatabase } from '@orbitkv/store/database'
@@ -135,7 +136,7 @@ async function connectToOwner(
   const path = /^\.{0,2}\//.test(directory) ? directory : `./${directory}`
   try {
     await (await connectTo(path, impatient)).close()
-    const { connectToDirectory } = await import('@orbitkv/client')
+    const { connectToDirectory } = await import('@orbitkv/client/directory')
     return await connectToDirectory(path, optionsAmong(clientNames, options), () => successor?.takeOver())
   } catch (error) {
     if (hasCode(error, 'client.unreachable')) return undefined
@@ -156,7 +157,7 @@ async function databaseOn(handle: Store | Client, close: () => Promise<void>): P
   }
   const database = isEmbedded
     ? new EmbeddedDatabase(handle, realClock, close)
-    : (await import('@orbitkv/client')).databaseOf(handle, close)
+    : databaseOf(handle, close)
   return Object.defineProperties(database, {
     isEmbedded: { value: isEmbedded, enumerable: true },
     store: { get: () => handleIf(isEmbedded, 'store') },

@@ -65,3 +65,22 @@ test('a running feed keeps its query, and yields nothing after an abort', async 
   stop.abort()
   assert.equal((await feed.next()).done, true)
 })
+
+test('a user that is undefined, or a filter with an unknown field, reaches no order', async (t) => {
+  const { orders } = await Embedded.open(t)
+  const { id } = await orders.place(placement('a'))
+  const instrument = 'BTC'
+  for (const guest of [{ user: undefined }, { trader: 'guest' }] as object[]) {
+    const calls = [
+      orders.get({ instrument, id, ...guest }),
+      orders.executions({ instrument, id, ...guest }),
+      orders.history({ instrument, after: 0, ...guest }),
+      orders.cancelAll({ instrument, ...guest }),
+    ]
+    await Promise.all(calls.map((call) => assert.rejects(call, { code: 'orders.bad_request' })))
+  }
+  await assert.rejects(orders.cancel({ instrument, id, user: undefined }), { code: 'orders.bad_request' })
+  for (const slip of [{ instrument: undefined }, { side: undefined }, { desk: 'rates' }] as object[])
+    await assert.rejects(orders.cancelAll({ user: 'ann', ...slip }), { code: 'orders.bad_request' })
+  assert.equal((await orders.get({ instrument, id }))?.state, 'open')
+})

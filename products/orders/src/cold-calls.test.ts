@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { MemoryDisk } from '@orbitkv/runtime'
-import { Embedded, placement } from './orders-suite.ts'
+import { Embedded, newReportId, placement } from './orders-suite.ts'
 
 const ann = { instrument: 'BTC', user: 'ann' }
 
@@ -27,7 +27,7 @@ test('a read does not see the writes that were called after it', async (t) => {
     const [during] = await Promise.all([
       read(),
       orders.place(placement(`next-${round}`)),
-      orders.fill({ instrument: 'BTC', id, price: '100', quantity: '2' }),
+      orders.fill({ reportId: newReportId(), instrument: 'BTC', id, price: '100', quantity: '2' }),
     ])
     assert.deepEqual(during, before)
   }

@@ -99,7 +99,7 @@ test('a damaged block of the index fails the look-ups that need it, and no repea
   orders = await restart()
   await assert.rejects(orders.place(repeated), { ...unreadable, message: /A .*damaged at byte/ })
   const results = await orders.execute([
-    { type: 'fill', instrument: 'A', id: 1, quantity: '1' },
+    { type: 'fill', instrument: 'A', id: 1, quantity: '1', reportId: 'r' },
     placement('old0-0', { instrument: 'B' }),
   ])
   assert.deepEqual(

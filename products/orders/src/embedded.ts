@@ -15,11 +15,13 @@ export interface EmbeddedOptions extends OrdersOptions {
   /** Receives invalid rules and failures of background work. Default: a process warning. */
   readonly onError?: (error: unknown) => void
   readonly clock?: Clock
+  /** Has no effect, because the name of a retired instrument is always kept. */
+  readonly keepsRetiredNames?: true | undefined
   /**
    * Keeps the caller's own keys, such as balances, in step with the orders. It runs in the commit of every command, of
    * every atomic batch, and of every order that `cancelAll` or its expiry time ends. It is synchronous. If it throws,
    * that change alone is undone, and fails with `orders.not_settled`. The store records that it has this function. A program
-   * that opens its orders without one gets a warning, and expires no order until it changes one itself.
+   * that opens its orders without one can read them, but its commands fail with `orders.settle_missing`.
    *
    * @example
    * import type { OrdersOptions } from 'orbitkv/orders'
@@ -62,6 +64,10 @@ const openStores = new WeakSet<Store>()
 export async function openOrders(store: Store, options: EmbeddedOptions): Promise<EmbeddedOrders> {
   if (openStores.has(store)) throw ordersErrors.already_open()
   checkOrderOptions(options, 'openOrders')
+  if ((options?.keepsRetiredNames ?? true) !== true)
+    throw ordersErrors.bad_config({
+      problem: 'keepsRetiredNames must be left out, because retired names are always kept',
+    })
   const guard = new SettleGuard()
   const settle = options?.settle === undefined ? undefined : guard.around(options.settle)
   const opener = store.stats().details.readOnly ? 'reader' : 'writer'

@@ -26,8 +26,8 @@ type Samples = { readonly [Name in Exclude<keyof EmbeddedOrders, symbol | 'close
 const samples: Samples = {
   place: [placement('new')],
   amend: [{ ...open, price: '99' }],
-  reduce: [{ ...open, quantity: '1' }],
-  fill: [{ ...open, quantity: '2' }],
+  reduce: [{ ...open, quantity: '1', reportId: 'r' }],
+  fill: [{ ...open, quantity: '2', reportId: 'r' }],
   trade: [trade],
   cancel: [open],
   expire: [open],
@@ -78,7 +78,7 @@ async function setUp(t: TestContext, name: keyof Samples) {
   const embedded = await Embedded.open(t, options, { clock, disk: new MemoryDisk(), ...smallSegments })
   const { orders, store } = embedded
   const finish = (id: string) =>
-    orders.execute([placement(id), { type: 'fill', ...ann, clientOrderId: id, quantity: '2' }])
+    orders.execute([placement(id), { type: 'fill', version: 1, ...ann, clientOrderId: id, quantity: '2' }])
   await finish('archived')
   await orders.archiveNow()
   await finish('finished')

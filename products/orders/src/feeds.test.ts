@@ -8,7 +8,7 @@ import { MemoryDisk } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { anyInstrument, Churn } from './churn-suite.ts'
 import type { Order } from './index.ts'
-import { Embedded, placement } from './orders-suite.ts'
+import { Embedded, newReportId, placement } from './orders-suite.ts'
 
 const BTC = { instrument: 'BTC' }
 
@@ -47,7 +47,7 @@ test('the depth feed gives the best levels and then their changes', async (t) =>
   const level = (price: string, quantity: string) => ({ price, quantity, orders: Number(quantity !== '0') })
   assert.deepEqual((await feed.next()).value, { sequence: 3, bids: [level('100', '2'), level('99', '2')], asks: [] })
   const next = feed.next()
-  await orders.reduce({ ...BTC, id: 3, quantity: '1' })
+  await orders.reduce({ reportId: newReportId(), ...BTC, id: 3, quantity: '1' })
   await orders.cancel({ ...BTC, id: 1 })
   assert.deepEqual((await next).value, { sequence: 5, bids: [level('98', '1'), level('100', '0')], asks: [] })
   const last = feed.next()
@@ -99,7 +99,7 @@ test('instruments are added, changed and halted while running, and the changes s
   })
   await assert.rejects(bid('c', '0.7'), { code: 'orders.halted' })
   assert.equal((await bid('b', '0.705')).duplicate, true)
-  await orders.reduce({ instrument: 'ADA', id: 1, quantity: '1' })
+  await orders.reduce({ reportId: newReportId(), instrument: 'ADA', id: 1, quantity: '1' })
   await orders.resume('ADA')
   await bid('c', '0.710')
   assert.deepEqual(

@@ -208,12 +208,13 @@ export class Model {
         ...random.pick([{}, {}, { quantity }, { data }]),
       }
     }
+    const isTaking = type === 'fill' || type === 'reduce'
     return {
       type,
       ...(old ? { ...known, ...(random.chance(2) ? { id: old.id } : { clientOrderId: old.clientOrderId }) } : fresh),
       quantity: type === 'cancel' || type === 'expire' ? undefined : quantity,
       price: type !== 'amend' ? undefined : old && random.chance(2) ? old.price : price,
-      version: random.chance(4) ? random.between(1, 2) : undefined,
+      version: random.chance(4) ? random.between(1, 2) : isTaking ? (old?.version ?? 1) : undefined,
     }
   }
 

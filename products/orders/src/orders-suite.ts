@@ -18,6 +18,10 @@ export function placement(clientOrderId: string, more: Partial<Placement> = {}):
   return { type: 'place', clientOrderId, ...order, ...more }
 }
 
+let reportCount = 0
+/** A report id that no other fill or reduction has. */
+export const newReportId = (): string => `report ${++reportCount}`
+
 export interface StoreOptions extends Partial<LogConfig> {
   readonly clock?: Clock
   readonly disk?: Disk

@@ -7,7 +7,7 @@ import { MemoryDisk } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { memoryArchive } from './churn-suite.ts'
 import { type Command, openOrders } from './index.ts'
-import { Embedded, placement } from './orders-suite.ts'
+import { Embedded, newReportId, placement } from './orders-suite.ts'
 
 const max = String(Number.MAX_SAFE_INTEGER)
 const BTC = { instrument: 'BTC' }
@@ -27,7 +27,7 @@ test('a command that breaks a rule gets its error code and changes nothing', asy
   }
   const { orders, store } = await Embedded.open(t, { instruments })
   const { id } = await orders.place(placement('a'))
-  await orders.fill({ ...BTC, id, quantity: '0.5' })
+  await orders.fill({ reportId: newReportId(), ...BTC, id, quantity: '0.5' })
   const done = await orders.place(placement('done'))
   await orders.cancel({ ...BTC, id: done.id })
   await orders.execute([
@@ -130,7 +130,9 @@ test('a store must take values of 64 KiB, which is enough for the largest orders
   for (const count of [800, 800, 255, 545]) {
     const some = count === 800 ? largest : largest.splice(0, count)
     const quantity = count === 800 ? '0.5' : '1'
-    const results = await orders.execute(some.map((order) => ({ ...order, type: 'fill', quantity })))
+    const results = await orders.execute(
+      some.map((order) => ({ ...order, type: 'fill', reportId: newReportId(), quantity })),
+    )
     assert.ok(results.every(({ error }) => error === undefined))
   }
   await orders.archiveNow()
@@ -180,7 +182,7 @@ test('a stream delivers stored and then new events, and ends with its signal', a
   const stream = orders.events({ ...BTC, after: 0, user: 'ann' }, { signal: stop.signal })
   assert.equal((await stream.next()).value.type, 'placed')
   const next = stream.next()
-  await orders.fill({ ...BTC, id: 1, quantity: '0.5', price: '99.5' })
+  await orders.fill({ version: 1, ...BTC, id: 1, quantity: '0.5', price: '99.5' })
   const { order, ...event } = (await next).value
   assert.deepEqual([event, order.remaining], [{ sequence: 3, type: 'filled', price: '99.5', quantity: '0.5' }, '1.5'])
   const last = stream.next()

@@ -1,18 +1,16 @@
 /** The client API of the order store, both embedded and in a server. It routes each call to the instrument's shard. */
 
 import { hasCode, OrbitError, raceAbort } from '@orbitkv/base'
-import { type CallOptions, clusterVersions, type Job, type Router, toPlainError } from '@orbitkv/routing'
+import { type CallOptions, type Job, type Router, toPlainError } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import { type Listing, listPage } from './book/listings.ts'
 import { CallBatcher, isRepeatable } from './call-batcher.ts'
 import { badRequest } from './commands/checks.ts'
-import { assertFields, assertReportFields, assertTypeOf, reportFieldsOf, reportValueOf } from './commands/fields.ts'
-import { reportsNeedUpgrade } from './commands/late-fills.ts'
+import { assertDefined, assertFields, assertReportFields, assertTypeOf } from './commands/fields.ts'
 import { assertInstrumentName, type InstrumentRules } from './commands/rules.ts'
 import { depthChanges } from './depth-changes.ts'
 import { ordersErrors, withIndex } from './errors.ts'
 import { slotOfInstrument } from './format/schema.ts'
-import { needsUpgrade } from './format/v1.ts'
 import type { CheckOptions } from './options.ts'
 import { type OrdersRequest, type Settlement, serviceName } from './service.ts'
 import {
@@ -121,14 +119,14 @@ export class Orders {
     return this.#single('amend', amendment)
   }
 
-  /** Cancels part of an order's remaining quantity. With a `reportId`, repeating the call changes nothing. */
+  /** Cancels part of an order's remaining quantity. Like `fill`, it needs a `reportId` or a `version`. */
   reduce(reduction: Reduction): Promise<Ack> {
     return this.#single('reduce', reduction)
   }
 
   /**
-   * Fills one order. With a `reportId`, repeating the call changes nothing. To fill a buy order and a sell order against
-   * each other, use `trade`.
+   * Fills one order. It needs a `reportId` or a `version`, so that a repeated call changes nothing. To fill a buy order
+   * and a sell order against each other, use `trade`.
    */
   fill(fill: Fill): Promise<Ack> {
     return this.#single('fill', fill)
@@ -215,14 +213,12 @@ export class Orders {
    */
   async snapshot(query: SnapshotQuery, options?: ReadOptions): Promise<SnapshotPage> {
     assertFields(query, 'snapshot')
-    this.#assertUpgraded('a snapshot')
     return this.#call(query?.instrument, { kind: 'snapshot', query: copyOf(query) }, this.#reading(options))
   }
 
   /** A page of a user's finished orders in one instrument. */
   async orderHistory(query: OrderHistoryQuery, options?: ReadOptions): Promise<OrderHistoryPage> {
     assertFields(query, 'orderHistory')
-    this.#assertUpgraded('the order history')
     return this.#call(query?.instrument, { kind: 'orderHistory', query: copyOf(query) }, this.#reading(options))
   }
 
@@ -264,7 +260,6 @@ export class Orders {
   /** A page of an order's executions, oldest first. Fails with `orders.not_found`. */
   async executions(query: ExecutionQuery, options?: ReadOptions): Promise<Execution[]> {
     assertFields(query, 'executions')
-    this.#assertUpgraded('a list of executions')
     return this.#call(query?.instrument, { kind: 'executions', query: copyOf(query) }, this.#reading(options))
   }
 
@@ -293,7 +288,6 @@ export class Orders {
     this.#checkOptions(options, 'a feed of orders')
     const { signal } = options
     assertFields(query, 'depth')
-    this.#assertUpgraded('the depth feed')
     const { instrument, levels = 20 } = query ?? {}
     let view = await this.depth(instrument, levels)
     if (!signal?.aborted) yield structuredClone(view)
@@ -310,7 +304,6 @@ export class Orders {
 
   /** Adds an instrument, or overrides its configured rules. Passing undefined restores the configured rules. */
   async configure(instrument: string, rules: InstrumentRules | undefined): Promise<void> {
-    this.#assertUpgraded('changing an instrument')
     await this.#call(instrument, { kind: 'configure', instrument, rules: copyOf(rules) }, managing())
   }
 
@@ -336,7 +329,6 @@ export class Orders {
    * await orders.retire('ACME')
    */
   async retire(instrument: string): Promise<void> {
-    this.#assertUpgraded('retiring an instrument', clusterVersions.fourth)
     await this.#call(instrument, { kind: 'retire', instrument }, managing())
   }
 
@@ -344,7 +336,6 @@ export class Orders {
    * Returns the rules in force, or undefined if the instrument is stored but no rules are configured for it any more.
    */
   async rules(instrument: string, options?: ReadOptions): Promise<InstrumentRules | undefined> {
-    this.#assertUpgraded('reading the rules')
     return this.#call(instrument, { kind: 'rules', instrument }, this.#reading(options))
   }
 
@@ -409,7 +400,6 @@ export class Orders {
   protected async executeAtomically(given: readonly Command[], settle?: Settlement): Promise<Ack[]> {
     assertBatch(given)
     const commands = given.map(copyOf)
-    this.#assertUpgraded('an atomic batch')
     this.beginCall()
     if (commands.length === 0) return []
     const job = currentJob
@@ -431,13 +421,8 @@ export class Orders {
     return reading(options)
   }
 
-  #assertUpgraded(what: string, version: number = clusterVersions.second): void {
-    if (this.#router.clusterVersion < version) throw needsUpgrade(what, version)
-  }
-
   #list<Value>(listing: Listing, query: ListQuery, options?: ReadOptions): ReturnType<typeof listPage<Value>> {
     assertFields(query, 'list')
-    this.#assertUpgraded('a list by time', clusterVersions.third)
     return this.#longCall(() =>
       listPage<Value>(listing, query, (request) => this.#route(request.instrument, request, this.#reading(options))),
     )
@@ -452,7 +437,6 @@ export class Orders {
   }
 
   async #setHalted(instrument: string, isHalted: boolean): Promise<void> {
-    this.#assertUpgraded('halting an instrument')
     await this.#call(instrument, { kind: 'halt', instrument, isHalted }, managing())
   }
 
@@ -501,10 +485,7 @@ export class Orders {
     }
   }
 
-  /**
-   * Groups the commands by shard. A command with an invalid instrument name, or one that needs a cluster upgrade, is
-   * passed to `refuse` instead.
-   */
+  /** Groups the commands by shard. A command with an invalid field is passed to `refuse` instead. */
   #groupByShard(commands: readonly Command[], refuse: (index: number, error: OrbitError) => void): Map<number, Group> {
     const byShard = new Map<number, Group>()
     const byInstrument = new Map<string, Group>()
@@ -518,18 +499,11 @@ export class Orders {
       byInstrument.set(name, group)
       return group
     }
-    const isUpgraded = this.#router.clusterVersion >= clusterVersions.second
-    const takesReports = this.#router.clusterVersion >= clusterVersions.seventh
     for (let index = 0; index < commands.length; index++) {
-      const command = commands[index] as Command & Partial<Placement>
+      const command = commands[index]!
       try {
+        assertDefined(command, command?.type === 'trade' ? 'trade' : 'order')
         assertReportFields(command)
-        // A leader of cluster version 1 would silently ignore `data`.
-        if (!isUpgraded && command?.data) throw needsUpgrade('the field data')
-        if (!isUpgraded && command?.type === 'trade') throw needsUpgrade('a trade')
-        // An older leader would ignore these too.
-        if (!takesReports && reportFieldsOf(command?.type).some((field) => reportValueOf(command, field)))
-          throw reportsNeedUpgrade()
         const group = byInstrument.get(command?.instrument) ?? groupOf(command?.instrument)
         group.indexes.push(index)
       } catch (error) {

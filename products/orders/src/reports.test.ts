@@ -10,7 +10,7 @@ import { memoryArchive } from './churn-suite.ts'
 import { type EmbeddedOptions, openOrders } from './embedded.ts'
 import { keyspaces, viewOf } from './format/schema.ts'
 import { Orders } from './orders.ts'
-import { Embedded, instruments, openStore, placement, temporaryFolder } from './orders-suite.ts'
+import { Embedded, instruments, newReportId, openStore, placement, temporaryFolder } from './orders-suite.ts'
 import { ordersService } from './service.ts'
 import type { Ack, Command, OrderChange, Result } from './types.ts'
 
@@ -74,6 +74,17 @@ test('a value that no report field can have is refused', async (t) => {
   assert.equal((await orders.get(first))?.filled, '0')
 })
 
+test('a fill or reduction needs a report id or a version', async (t) => {
+  const { orders } = await Embedded.open(t)
+  await orders.place(placement('a'))
+  const refusal = { code: 'orders.bad_request', message: /reportId or version/ }
+  for (const type of ['fill', 'reduce'] as const)
+    await assert.rejects(orders.executeOne({ type, ...first, quantity: '1' }), refusal)
+  await orders.cancel(first)
+  await assert.rejects(orders.executeOne({ ...late, quantity: '1' }), refusal)
+  assert.partialDeepStrictEqual(await orders.get(first), { filled: '0', version: 2 })
+})
+
 test('a report id belongs to its order, and means nothing to other commands', async (t) => {
   const { orders } = (await setUp(t)).embedded
   const own = { reportId: 7, allowLate: 'no' }
@@ -104,7 +115,7 @@ for (const [end, state] of [
         { quantity: '9' },
         { quantity: '1', price: '102' },
         { quantity: '1', version: 1 },
-        { quantity: '3' },
+        { quantity: '3', version: 3 },
         { quantity: '6' },
       ]
       const results = await embedded.orders.execute(terms.map((one) => ({ ...late, ...one })))
@@ -124,7 +135,7 @@ for (const [end, state] of [
       const { orders } = await embedded.reopen(options)
       assert.deepEqual(await orders.get(first), after)
       assert.deepEqual((await orders.depth('BTC')).bids, [])
-      assert.equal((await orders.executeOne({ ...late, quantity: '5' })).state, 'filled')
+      assert.equal((await orders.executeOne({ ...late, quantity: '5', version: 4 })).state, 'filled')
       await orders.archiveNow()
       await assert.rejects(orders.executeOne({ ...late, quantity: '1' }), code('overfill'))
       assert.partialDeepStrictEqual(await orders.place(placement('a', { quantity: '10', data: 'day' })), {
@@ -149,7 +160,7 @@ test('a halt stops only the fills that do not allow for it', async (t) => {
   const { orders } = (await setUp(t)).embedded
   await orders.halt('BTC')
   await assert.rejects(orders.fill({ ...first, quantity: '1' }), code('halted'))
-  assert.equal((await orders.executeOne({ ...late, quantity: '1' })).state, 'partially_filled')
+  assert.equal((await orders.executeOne({ ...late, quantity: '1', version: 1 })).state, 'partially_filled')
   await orders.cancel(first)
   await orders.executeOne({ ...late, quantity: '1', reportId: 'r' })
   await orders.retire('BTC')
@@ -183,7 +194,7 @@ test('only a late fill waits for the archive, and it says why it fails', async (
   const { find } = archive
   const answer = Promise.withResolvers<undefined>()
   archive.find = () => answer.promise
-  const batch = orders.execute([placement('b'), { ...late, quantity: '1' }, placement('c')])
+  const batch = orders.execute([placement('b'), { ...late, quantity: '1', reportId: 'q' }, placement('c')])
   assert.equal((await orders.cancel({ ...first, id: 4 })).state, 'cancelled')
   answer.reject(new Error('down'))
   assert.deepEqual((await batch).map(outcomeOf), ['open', 'orders.archive_unavailable', 'open'])
@@ -270,24 +281,16 @@ test('reports keep wide amounts, and follow a change of the scales', async (t) =
   })
 })
 
-test('an instrument keeps its earlier format until it uses an option, which needs cluster version 7', async (t) => {
+test('an instrument keeps its earlier format until it uses an option', async (t) => {
   const clock = new SimulatedClock()
   const store = await openStore(temporaryFolder(t), { clock })
   const host = hostStore(store, clock, assert.ifError)
-  host.router.clusterVersion = 6
   host.register(ordersService({ instruments }))
   const orders = new Orders(host.router)
   const formats = () =>
     Array.from(store.owner.range(keyspaces.instruments, {}), (record) => viewOf(record).getUint16(4, true))
-  await orders.execute([placement('a'), { type: 'fill', ...first, quantity: '0.5' }])
-  for (const option of [{ reportId: 'r' }, { allowLate: true }]) {
-    const command = { type: 'fill', ...first, quantity: '0.5', ...option } as const
-    await assert.rejects(orders.executeOne(command), code('upgrade_pending'))
-    const { value } = await host.router.call<Result[]>(0, 'orders', { kind: 'execute', commands: [command] }, {})
-    assert.deepEqual(value.map(outcomeOf), ['orders.upgrade_pending'])
-  }
-  host.router.clusterVersion = 7
-  await orders.reduce({ ...first, quantity: '0.5' })
+  await orders.execute([placement('a'), { type: 'fill', ...first, quantity: '0.5', version: 1 }])
+  await orders.reduce({ ...first, quantity: '0.5', version: 2 })
   assert.deepEqual(formats(), [2])
   await orders.fill({ ...first, quantity: '0.5', reportId: 'r' })
   await orders.cancel(first)
@@ -341,18 +344,21 @@ for (const [side, better] of [
       ] as const) {
         const { id } = await orders.place(placement(`${limits}.`, { side, price: '100', quantity: '10' }))
         const order = { ...first, id }
-        await orders.fill({ ...order, quantity: '1' })
+        await orders.fill({ ...order, quantity: '1', reportId: 'first' })
         for (const ticks of limits) await orders.amend({ ...order, price: priceAt(ticks) })
         // Changes of the quantity alone allow no further price.
         if (limits.length === 0) for (const quantity of ['12', '9']) await orders.amend({ ...order, quantity })
         if (end !== 'open') await orders.cancel(order)
         if (end === 'archived') await orders.archiveNow()
-        const fill = { ...order, quantity: '2', price: priceAt(worst) }
+        const fill = { ...order, quantity: '2', price: priceAt(worst), reportId: 'late' }
         if (end === 'open' && limits.at(-1) === 2) await assert.rejects(orders.fill(fill), code('fill_price'))
         await orders.fill({ ...fill, allowLate: true })
         assert.equal((await orders.executions(order)).at(-1)?.price, fill.price)
         assert.partialDeepStrictEqual(await orders.get(order), { filled: '3', price: priceAt(limits.at(-1) ?? 0) })
-        await assert.rejects(orders.fill({ ...fill, price: priceAt(worst - 1), allowLate: true }), code('fill_price'))
+        await assert.rejects(
+          orders.fill({ ...fill, price: priceAt(worst - 1), reportId: 'worse', allowLate: true }),
+          code('fill_price'),
+        )
       }
     })
   }
@@ -361,7 +367,7 @@ for (const [side, better] of [
 test('a limit in between counts in its own batch and after a restart, but only while its event is near enough', async (t) => {
   const { embedded, options } = await setUp(t)
   const amend = (price: string): Command => ({ type: 'amend', ...first, price })
-  const fill = (price: string): Command => ({ ...late, quantity: '1', price })
+  const fill = (price: string): Command => ({ ...late, quantity: '1', price, reportId: newReportId() })
   const outcomes = async (commands: Command[]) => (await embedded.orders.execute(commands)).map(outcomeOf)
   const others = async (name: string) => {
     for (const half of [1, 2])

@@ -24,7 +24,7 @@ import { type ListRequest, type ListSource, LostRows, listKept, listOpen, type R
 import { Loader } from './book/loader.ts'
 import { activeOrders, executionsOf, getOrder, orderHistoryOf, snapshotOf } from './book/queries.ts'
 import { slotOfRetiredKey } from './book/retired.ts'
-import { hasSettleMark, putSettleMark, warnOfMissingSettle } from './book/settle-mark.ts'
+import { hasSettleMark, setSettleMark } from './book/settle-mark.ts'
 import { Executor, type Settle } from './commands/executor.ts'
 import { ArchivedRows, type RowSource } from './commands/late-fills.ts'
 import { objectCall } from './commands/object-call.ts'
@@ -84,14 +84,8 @@ export interface OrdersOptions {
    */
   readonly receiptsKeptMs?: number | undefined
   /**
-   * Keeps the name of a retired instrument when `receiptsKeptMs` deletes the rest, so that the rule `*` never opens it again.
-   * Default: false.
-   */
-  readonly keepsRetiredNames?: boolean | undefined
-  /**
    * The archive's retention rule: how long after an order has finished its row or file may be deleted. Histories leave
-   * out a missing order that is older, and fail with `orders.archive_missing` for a younger one. By default they fail
-   * only for a gap among Parquet files, for an order from before a restore, or if files are merged.
+   * out a missing order that is older, and fail with `orders.archive_missing` for a younger one. Default: for ever.
    */
   readonly archiveKeptMs?: number | undefined
   /** How often the small files of a Parquet archive are merged. Default: never. */
@@ -116,7 +110,6 @@ export type OrdersRequest =
   | { readonly kind: 'depth'; readonly instrument: string; readonly levels: number }
   | { readonly kind: 'events'; readonly query: EventQuery; readonly wait: boolean }
   | { readonly kind: 'instruments' | 'archive' }
-  // The requests below need cluster version 2, as do `atomic`, trades and the field `data`.
   | EncodedRequest
   | { readonly kind: 'snapshot'; readonly query: SnapshotQuery }
   | { readonly kind: 'orderHistory'; readonly query: OrderHistoryQuery }
@@ -125,9 +118,7 @@ export type OrdersRequest =
   | { readonly kind: 'rules'; readonly instrument: string }
   | { readonly kind: 'configure'; readonly instrument: string; readonly rules: InstrumentRules | undefined }
   | { readonly kind: 'halt'; readonly instrument: string; readonly isHalted: boolean }
-  // This one needs cluster version 3.
   | ListRequest
-  // This one needs cluster version 4.
   | { readonly kind: 'retire'; readonly instrument: string }
 
 export interface OrdersStats {
@@ -154,6 +145,7 @@ interface Settings extends Retention {
   readonly archiveKeptMs: number | undefined
   readonly archiveMergeIntervalMs: number | undefined
   readonly settle: Settle | undefined
+  readonly dropsSettle: boolean
   readonly opener: Opener
   /**
    * Books saved across a change between leader and follower, so that a failover need not reload them. Only a book
@@ -165,11 +157,12 @@ interface Settings extends Retention {
 /**
  * Defines the order service for a shard host. `valueBytesMax` is the stores' limit on value size. Throws
  * `orders.bad_config` for invalid options, but tolerates invalid rules as long as one instrument has valid ones.
+ * With `dropsSettle`, a server takes over orders that had a `settle` function, which it can never have.
  * `settle` is for the embedded order store, whose only shard holds the caller's keys too. For a `reader`, the
  * service follows the process that writes the store.
  */
 export function ordersService(
-  options: OrdersOptions,
+  options: OrdersOptions & { readonly dropsSettle?: boolean },
   valueBytesMax: number = valueBytesNeeded,
   settle?: Settle,
   opener: Opener = 'server',
@@ -184,7 +177,7 @@ export function ordersService(
     archiveIntervalMs = 5 * second,
     eventsKept = 10_000_000,
     receiptsKeptMs,
-    keepsRetiredNames,
+    dropsSettle = false,
     archiveKeptMs,
     archiveMergeIntervalMs,
   } = options ?? {}
@@ -198,7 +191,7 @@ export function ordersService(
   const rules = new Map(entriesOf(instruments))
   const problems = [...rules].flatMap(([name, given]) => problemOf(name, given) ?? [])
   if (problems.length === rules.size) throw problems[0]
-  const settings = { ...numbers, keepsRetiredNames, rules, problems, archive, settle, opener, books: new WeakMap() }
+  const settings = { ...numbers, dropsSettle, rules, problems, archive, settle, opener, books: new WeakMap() }
   return {
     name: serviceName,
     onFollowers: true,
@@ -237,7 +230,7 @@ export class OrdersService implements Service<OrdersRequest> {
     this.#shard = shard
     this.#settings = settings
     this.#lost = new LostRows(shard.clock)
-    this.#archived = new ArchivedOrders(shard, settings, (step) => this.#read(step))
+    this.#archived = new ArchivedOrders(shard, settings)
     this.#waiters = new EventWaiters(shard.clock)
     const kept = settings.books.get(store)
     settings.books.delete(store)
@@ -284,12 +277,10 @@ export class OrdersService implements Service<OrdersRequest> {
     this.#archiver?.tick()
     this.#merger?.tick()
     runInBackground(this.#shard, this, () => {
-      if (this.#settings.settle !== undefined) {
-        Loads.forbidRestart()
-        this.#hasSettleMark ||= putSettleMark(this.#book)
-      } else if (this.#book.hidesDue && this.#eventCount === 0) return
+      if (this.#settings.settle !== undefined) Loads.forbidRestart()
+      this.#updateSettleMark()
+      if (this.#book.hidesDue) return
       const failure = this.#executor!.expireDue()
-      this.#book.hidesDue = false
       if (failure !== undefined) this.#shard.reportError(failure)
     })
     this.#upkeep!.tick()
@@ -340,10 +331,8 @@ export class OrdersService implements Service<OrdersRequest> {
       book.onFollowed = ({ name }, chunk, event) => this.#waiters.notify(name, chunk, [event])
       this.#waiters.wakeAll()
     } else {
-      this.#hasSettleMark = hasSettleMark(book) || (settle !== undefined && putSettleMark(book))
-      book.hidesDue = this.#hasSettleMark && settle === undefined
-      book.dropsSettleMark = book.hidesDue && opener === 'server'
-      if (book.hidesDue) warnOfMissingSettle(shard.store.path, opener === 'server')
+      this.#hasSettleMark = hasSettleMark(book)
+      this.#updateSettleMark()
     }
     if (archiveMergeIntervalMs !== undefined) this.#merger = new Merger(shard, book, archive!, archiveMergeIntervalMs)
     const mayEvict = (one: Instrument): boolean =>
@@ -359,6 +348,24 @@ export class OrdersService implements Service<OrdersRequest> {
     this.#executor = new Executor(book, () => upkeep.work(), settle)
     this.#archiver = archive && new Archiver(shard, book, archive, archiveIntervalMs)
     for (const problem of problems) shard.reportError(problem)
+  }
+
+  /** A full store refuses the change of the mark, so each tick tries again. */
+  #updateSettleMark(): void {
+    const { settle, dropsSettle } = this.#settings
+    const isWanted = settle !== undefined || (this.#hasSettleMark && !dropsSettle)
+    if (isWanted !== this.#hasSettleMark && setSettleMark(this.#book, isWanted)) this.#hasSettleMark = isWanted
+    this.#book.hidesDue = this.#hasSettleMark && settle === undefined
+  }
+
+  /** The executor, unless its changes would not be settled. */
+  get #commands(): Executor {
+    if (!this.#book.hidesDue) return this.#executor!
+    const remedy =
+      this.#settings.opener === 'server'
+        ? 'to go on without it for good, add drops_settle = true to the orders file'
+        : 'pass it to openOrders, or pass one that does nothing'
+    throw ordersErrors.settle_missing({ remedy })
   }
 
   #follow(): void {
@@ -383,9 +390,9 @@ export class OrdersService implements Service<OrdersRequest> {
       case 'execute':
         return this.#execute(request)
       case 'encoded':
-        return runEncoded(this.#executor!, request, this.#rowSource)
+        return runEncoded(this.#commands, request, this.#rowSource)
       case 'cancelAll':
-        return this.#executor!.cancelAll(request.filter)
+        return this.#commands.cancelAll(request.filter)
       case 'configure':
         return this.#configure(request.instrument, request.rules)
       case 'halt':
@@ -429,7 +436,7 @@ export class OrdersService implements Service<OrdersRequest> {
 
   #execute({ commands, atomic, settle }: ExecuteRequest): Result[] | Promise<Result[]> {
     const alongside = settle && ((tx: Transaction, acks: readonly Ack[]) => settle(tx, acks, this.#book.changes()))
-    return new ArchivedRows().run(objectCall(this.#executor!, commands, atomic, alongside), this.#rowSource)
+    return new ArchivedRows().run(objectCall(this.#commands, commands, atomic, alongside), this.#rowSource)
   }
 
   #configure(name: string, rules: InstrumentRules | undefined): void {

@@ -77,20 +77,12 @@ for (const cutAfterMs of [undefined, 30]) {
   })
 }
 
-test('a cluster trades through a rolling upgrade, and a new leader knows the trades and settings of the old one', async () => {
+test('a new leader knows the trades and settings of the old one', async () => {
   const services = [ordersService({ instruments, archive: memoryArchive(), archiveIntervalMs: 200 })]
-  const cluster = new SimulatedCluster({ seed: 1, services, nodes: 0 })
-  Object.assign(cluster.initial, { size: 3 })
-  const releases = [1, 1, 1].map((clusterVersionMax) => ({ clusterVersionMax }))
-  for (const release of releases) cluster.addMachine(release)
+  const cluster = new SimulatedCluster({ seed: 1, services })
   const { machines, clock } = cluster
   const on = <Result>(index: number, run: (orders: Orders) => Promise<Result>) =>
     machines[index]!.request((router) => run(new Orders(router)))
-  const newValues = () =>
-    [391, 392, 393].reduce(
-      (sum, keyspace) => sum + cluster.leaderOf(0)!.running!.host.shard(0)!.store.owner.count(keyspace),
-      0,
-    )
   const churn = new Churn(1, ['A'])
   const trade = { instrument: 'T', tradeId: 't', buyId: 1, sellId: 2, price: '100', quantity: '1' }
   await cluster.run(async () => {
@@ -98,21 +90,8 @@ test('a cluster trades through a rolling upgrade, and a new leader knows the tra
     await on(0, (orders) =>
       orders.execute([placement('buy', { instrument: 'T' }), placement('sell', { instrument: 'T', side: 'sell' })]),
     )
-    for (const [index, machine] of machines.entries()) {
-      for (let round = 0; round < 3; round++) await on(index, (orders) => churn.step(orders, 90, 70))
-      await assert.rejects(
-        on(0, (orders) => orders.trade(trade)),
-        { code: 'orders.upgrade_pending' },
-      )
-      assert.equal(newValues(), 0)
-      await machine.stop()
-      releases[index]!.clusterVersionMax = 2
-      machine.start()
-      await clock.sleep(3000)
-      await cluster.untilHealthy()
-    }
+    for (let round = 0; round < 9; round++) await on(round % 3, (orders) => churn.step(orders, 90, 70))
     await clock.sleep(12_000)
-    assert.ok(newValues() > 0)
     const ack = await on(0, (orders) => orders.trade(trade))
     await on(1, (orders) => orders.halt('T'))
     cluster.leaderOf(0)!.crash()

@@ -10,7 +10,7 @@ import { hostStore } from '@orbitkv/shard'
 import type { Transaction } from '@orbitkv/store'
 import { anyInstrument, memoryArchive } from './churn-suite.ts'
 import { type Command, Orders } from './index.ts'
-import { Embedded, placement } from './orders-suite.ts'
+import { Embedded, newReportId, placement } from './orders-suite.ts'
 
 const BTC = { instrument: 'BTC' }
 const trade = { type: 'trade', ...BTC, tradeId: 't1', buyId: 1, sellId: 2, price: '99.5', quantity: '2' } as const
@@ -121,7 +121,7 @@ test('amounts of 128 bits, their totals and signed prices are exact, also after 
   await assert.rejects(embedded.orders.place(placement('c', { price: '-1' })), { code: 'orders.notional_limit' })
   const wei = '0.000000000000000001'
   await embedded.orders.configure('BTC', { ...instruments.BTC, tick: wei, lot: wei })
-  await embedded.orders.fill({ ...BTC, id: 1, quantity: wei })
+  await embedded.orders.fill({ reportId: newReportId(), ...BTC, id: 1, quantity: wei })
   const { orders } = await embedded.reopen({ instruments })
   const rest = `${max - 1n}.${'9'.repeat(18)}`
   assert.deepEqual((await orders.top('BTC')).bid, {
@@ -191,7 +191,7 @@ test('terms and filters that would be ignored are refused, and a returned order 
   const order = (await orders.get(target))!
   assert.equal((await orders.place(order)).duplicate, true)
   const amended = await orders.amend({ ...order, price: '101' })
-  await orders.reduce({ ...BTC, ...amended, quantity: '1' })
+  await orders.reduce({ reportId: newReportId(), ...BTC, ...amended, quantity: '1' })
   assert.equal((await orders.cancel(placement('a', { quantity: '3' }))).state, 'cancelled')
   assert.equal(await orders.cancelAll((await orders.get({ ...BTC, id: 2 }))!), 1)
 })
@@ -220,7 +220,10 @@ test('orders at negative prices still trade after the rules stop allowing such p
   await orders.execute([placement('a', { price: '-2', quantity: '3' }), placement('b', { side: 'sell', price: '-4' })])
   await orders.configure('BTC', undefined)
   assert.equal((await orders.trade({ ...trade, price: '-3' })).sell?.state, 'filled')
-  assert.equal((await orders.fill({ ...BTC, id: 1, price: '-2', quantity: '1' })).state, 'filled')
+  assert.equal(
+    (await orders.fill({ reportId: newReportId(), ...BTC, id: 1, price: '-2', quantity: '1' })).state,
+    'filled',
+  )
   const { id } = await orders.place(placement('c'))
   await assert.rejects(orders.fill({ ...BTC, id, price: '-2', quantity: '1' }), badRequest)
 })

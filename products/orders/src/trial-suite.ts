@@ -172,7 +172,7 @@ export async function compareList({ orders, model, random }: Trial, user: string
   const [from, to] = [timeIn(random.pick(all)), timeIn(random.pick(all))].sort((a, b) => a - b) as [number, number]
   const instrument = random.pick([undefined, ...names])
   assert.deepEqual(
-    await readList(orders, list, { user, instrument, from, to, limit: 25 }),
+    await readList(orders, list, { user, ...(instrument && { instrument }), from, to, limit: 25 }),
     all.filter((row) => timeIn(row) >= from && timeIn(row) < to && (instrument ?? row.instrument) === row.instrument),
   )
 }

@@ -1,8 +1,7 @@
 /** `connect`, and the client that it returns. */
 
 import { portableClock } from '@orbitkv/runtime/portable'
-import type { OrbitDatabase, OrbitKeyspace, OrbitKeyspaceOptions } from '@orbitkv/store/database'
-import { argumentErrors, type KeyspaceDefinition, RetryQueues, sealed, withCodecs } from '@orbitkv/store/typed-rules'
+import { argumentErrors, type KeyspaceDefinition, RetryQueues, withCodecs } from '@orbitkv/store/typed-rules'
 import { AtomicBatch } from './atomic-batch.ts'
 import { Batcher } from './batcher.ts'
 import { checkNames, checkOptions, refuseOption } from './encoding.ts'
@@ -93,32 +92,6 @@ export function asDatabase(client: Client): Client {
   return client
 }
 
-/** The calls of a client that a database has. The client implements them itself, and the compiler checks that here. */
-export function databaseOf(given: Client, close: () => Promise<void>): OrbitDatabase {
-  const client = given as RemoteClient
-  return sealed<Omit<OrbitDatabase, '~sealed'>, 'database'>({
-    keyspace: <Value, Key, IndexName extends string, Input>(
-      name: string,
-      options?: OrbitKeyspaceOptions<Value, Key, IndexName, Input>,
-    ) => {
-      const keyspace: OrbitKeyspace<Value, Key> = client.keyspace<Key, Value>(name, options)
-      // A write takes the input of the schema, which the keyspace validates.
-      return keyspace as OrbitKeyspace<Value, Key, IndexName, Value & Input> as OrbitKeyspace<
-        Value,
-        Key,
-        IndexName,
-        Input
-      >
-    },
-    batch: () => client.batch(),
-    transact: (run, options) => client.transact(run, options),
-    snapshot: (options) => client.snapshot(options),
-    leases: sealed(client.leases),
-    close,
-    [Symbol.asyncDispose]: close,
-  })
-}
-
 let queries: typeof Queries | undefined
 
 /** Keeps the module, because each `import()` costs a path resolution in Node. A failed download is tried again. */
@@ -128,7 +101,7 @@ async function loadQueries(): Promise<typeof Queries> {
   return queries
 }
 
-class RemoteClient extends RemoteWriter implements Client {
+export class RemoteClient extends RemoteWriter implements Client {
   declare readonly api: Api
   declare readonly leases: Leases
   declare readonly tokens: Tokens

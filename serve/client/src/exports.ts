@@ -20,7 +20,7 @@ export type {
   TypedPage,
 } from '@orbitkv/store/typed-rules'
 export { deleteRecord, withEntries } from '@orbitkv/store/typed-rules'
-export { asDatabase, type Connect, type CreateClient, databaseOf } from './client.ts'
+export { asDatabase, type Connect, type CreateClient } from './client.ts'
 export { encodePathSegment } from './encoding.ts'
 export { clientErrors, ServerError } from './errors.ts'
 export type * from './keyspace-types.ts'

@@ -1,13 +1,10 @@
 /** The client on Node, published as `orbitkv/client`. Other runtimes get web.ts. */
 
-import { hasCode, type OrbitError } from '@orbitkv/base'
 import { isDirectoryPath } from '@orbitkv/runtime/local-socket'
 import { type Connect, type CreateClient, connectWith, createClientWith } from './client.ts'
-import { clientErrors } from './errors.ts'
+import { connectToDirectory } from './directory.ts'
 import { nodeHttp } from './node-http.ts'
 import { openNodeSocket } from './node-socket.ts'
-import { ownerUrl, platformOf } from './owner.ts'
-import type { Client, ConnectOptions } from './types.ts'
 
 export * from './exports.ts'
 
@@ -27,21 +24,6 @@ const platform = { http: nodeHttp, openSocket: openNodeSocket }
  */
 export const connect: Connect = async (url, options) =>
   isDirectoryPath(url) ? connectToDirectory(url, options) : connectWith(platform)(url, options)
-
-/** Connects to the owner of a directory. `onAbsent` is called whenever a connection to the owner fails. */
-export async function connectToDirectory(
-  url: string,
-  options?: ConnectOptions,
-  onAbsent?: () => void,
-): Promise<Client> {
-  try {
-    return await connectWith(platformOf(url, onAbsent))(ownerUrl, options)
-  } catch (error) {
-    if (!hasCode(error, 'client.unreachable')) throw error
-    const reason = `no process of this user has opened it with share: true (${(error as OrbitError).details.reason})`
-    throw clientErrors.unreachable({ url, reason }, error)
-  }
-}
 
 /**
  * Returns a client at once, which connects at its first use. In a web page, the URL may be a path on the page's origin.

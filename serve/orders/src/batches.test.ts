@@ -14,7 +14,7 @@ test('the queued batches of many streams run in order, one long batch to a turn'
   const ran: number[][] = Array.from({ length: 10 }, () => [])
   const options = {
     clock: { ...realClock, monotonic: () => nowMs },
-    encoded: { isAvailable: true, pipeline: () => undefined },
+    encoded: { pipeline: () => undefined },
   }
   const executeEncoded = (_: unknown, [stream, index]: Uint8Array) => {
     nowMs += 3

@@ -85,7 +85,7 @@ function execute(
   pipeline: Pipeline | undefined,
 ): Started {
   call.admit(request)
-  if (encoded?.isAvailable) {
+  if (encoded !== undefined) {
     const reply = call.session.executeEncoded(encoded, request, pipeline)
     return { reply: reply.catch(failureResponse), keepsOrder: true }
   }

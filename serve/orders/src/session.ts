@@ -9,6 +9,7 @@ import type { Caller } from '@orbitkv/http'
 import {
   type Ack,
   type ActiveQuery,
+  type ArgumentKind,
   type Command,
   type Depth,
   type DepthQuery,
@@ -19,6 +20,7 @@ import {
   type ExecuteOptions,
   type Execution,
   type ExecutionQuery,
+  fieldsOf,
   type InstrumentInfo,
   type InstrumentRules,
   type ListQuery,
@@ -77,7 +79,8 @@ export class Session {
     this.#orders = orders
     this.#caller = caller
     this.#user = Buffer.from(caller.user.name, 'latin1').toString()
-    this.#isOperator = operators.has(this.#user)
+    // A token starts from no rights, so it does not inherit its user's powers either.
+    this.#isOperator = operators.has(this.#user) && (!caller.hasToken || caller.mayRunWithoutKey('orbit.operator'))
   }
 
   submit(command: CommandInput): Promise<Ack> {
@@ -115,13 +118,13 @@ export class Session {
       instrument === undefined ? { key: 'orders:', isPrefix: true } : Buffer.from(`orders:${instrument}`),
     )
     const user = this.#userFor(filter.user, instrument !== undefined)
-    return withJob(this.#job, (own) => this.#orders.cancelAll(own), { ...filter, user })
+    return withJob(this.#job, (own) => this.#orders.cancelAll(own), argumentOf('cancelAll', { ...filter, user }))
   }
 
   async get(ref: OrderRef, options: ReadOptions): Promise<Order> {
     this.#authorize('read', ref.instrument)
     const user = this.#needsOwner(ref) ? await this.#ownerOf(ref, options) : this.#userFor(ref.user, isByIdAlone(ref))
-    const order = await this.#orders.get({ ...ref, user }, options)
+    const order = await this.#orders.get(argumentOf('get', { ...ref, user }), options)
     if (order === undefined) throw ordersErrors.not_found({ instrument: ref.instrument })
     return order
   }
@@ -131,7 +134,7 @@ export class Session {
     options: ReadOptions,
   ): Promise<Order[]> {
     this.#authorize('read', query.instrument)
-    return this.#orders.active({ ...query, user: this.#userFor(query.user, false)! }, options)
+    return this.#orders.active(argumentOf('active', { ...query, user: this.#userFor(query.user, false)! }), options)
   }
 
   orderHistory(
@@ -139,7 +142,10 @@ export class Session {
     options: ReadOptions,
   ): Promise<OrderHistoryPage> {
     this.#authorize('read', query.instrument)
-    return this.#orders.orderHistory({ ...query, user: this.#userFor(query.user, false)! }, options)
+    return this.#orders.orderHistory(
+      argumentOf('orderHistory', { ...query, user: this.#userFor(query.user, false)! }),
+      options,
+    )
   }
 
   /** Runs one of the three lists of a user's orders and trades. */
@@ -149,15 +155,16 @@ export class Session {
     options: ReadOptions,
   ): ReturnType<Orders[Name]> {
     this.#authorize('read', query.instrument)
-    return this.#orders[name]({ ...query, user: this.#userFor(query.user, false)! }, options) as ReturnType<
-      Orders[Name]
-    >
+    return this.#orders[name](
+      argumentOf('list', { ...query, user: this.#userFor(query.user, false)! }),
+      options,
+    ) as ReturnType<Orders[Name]>
   }
 
   executions(query: ExecutionQuery, options: ReadOptions): Promise<Execution[]> {
     this.#authorize('read', query.instrument)
     const read = (user: string | undefined): Promise<Execution[]> =>
-      this.#orders.executions({ ...query, user }, options)
+      this.#orders.executions(argumentOf('executions', { ...query, user }), options)
     if (this.#needsOwner(query)) return this.#ownerOf(query, options).then(read)
     return read(this.#userFor(query.user, isByIdAlone(query)))
   }
@@ -165,7 +172,7 @@ export class Session {
   snapshot(query: SnapshotQuery, options: ReadOptions): Promise<SnapshotPage> {
     this.#requireOperator('read the orders of all users')
     this.#authorize('read', query.instrument)
-    return this.#orders.snapshot(query, options)
+    return this.#orders.snapshot(argumentOf('snapshot', query), options)
   }
 
   depth(instrument: string, levels: number | undefined, options: ReadOptions): Promise<Depth> {
@@ -185,18 +192,18 @@ export class Session {
 
   history(query: EventQuery): Promise<EventPage> {
     this.#authorize('read', query.instrument)
-    return this.#orders.history({ ...query, user: this.#userFor(query.user, true) })
+    return this.#orders.history(argumentOf('events', { ...query, user: this.#userFor(query.user, true) }))
   }
 
   /** The protocol servers end this stream, and that of `depthChanges`, if the caller's rights are revoked. */
   pages(query: EventQuery, signal: AbortSignal): AsyncIterable<EventPage> {
     this.#authorize('read', query.instrument)
-    return this.#orders.pages({ ...query, user: this.#userFor(query.user, true) }, { signal })
+    return this.#orders.pages(argumentOf('events', { ...query, user: this.#userFor(query.user, true) }), { signal })
   }
 
   depthChanges(query: DepthQuery, signal: AbortSignal): AsyncIterable<Depth> {
     this.#authorizeDepth(query.instrument)
-    return this.#orders.depthChanges(query, { signal })
+    return this.#orders.depthChanges(argumentOf('depth', query), { signal })
   }
 
   async rules(instrument: string): Promise<InstrumentRules> {
@@ -256,6 +263,7 @@ export class Session {
       const { type } = command
       if (operatorCommands.some((one) => one === type)) this.#requireOperator(`${type} orders`)
       if (type !== 'trade') command.user = this.#userFor(command.user, type !== 'place' && isByIdAlone(command))
+      if (command.user === undefined) Reflect.deleteProperty(command, 'user')
       instruments.add(command.instrument)
     }
     for (const instrument of instruments) this.#authorize('write', instrument)
@@ -308,6 +316,16 @@ interface Named {
   readonly id?: unknown
   readonly clientOrderId?: unknown
   readonly user?: unknown
+}
+
+/** The fields of a request that the order store takes, without the absent ones, which it would refuse. */
+function argumentOf<Argument extends object>(kind: ArgumentKind, request: Argument): Argument {
+  const argument: Record<string, unknown> = {}
+  for (const field of fieldsOf[kind]) {
+    const value: unknown = Reflect.get(request, field)
+    if (value !== undefined) argument[field] = value
+  }
+  return argument as Argument
 }
 
 /** A client order id belongs to a user, who is the caller by default. */

@@ -59,7 +59,6 @@ for (const [name, mask, count] of [
     }
     for (const [entry, hash] of hashes.entries())
       assert.equal(has(table.partOf(hash), hash, entry), !removed.has(entry))
-    if (name === 'even') assert.equal(table.join().size, count - removed.size)
     table.clear()
     assert.ok(hashes.every((hash, entry) => !has(table.partOf(hash), hash, entry)))
   })

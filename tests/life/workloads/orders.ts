@@ -23,7 +23,7 @@ export const orders: CreateWorkload = async ({ random, clock }) => {
     async write({ router }, clientOrderId, [instrument]) {
       const order = { instrument, user, clientOrderId }
       const place = { type: 'place', ...order, side: 'buy', price: '1', quantity: '1' } as const
-      const [result] = await new Orders(router).execute([place, { type: 'fill', ...order, quantity: '1' }], {
+      const [result] = await new Orders(router).execute([place, { type: 'fill', ...order, quantity: '1', version: 1 }], {
         atomic: true,
       })
       if (result.error !== undefined) throw new Error(result.error.message)

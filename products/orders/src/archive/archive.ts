@@ -21,8 +21,6 @@ export interface ArchiveBatch {
    * with another id, and must not store them twice.
    */
   readonly restoredAt?: number | undefined
-  /** Set while the cluster has nodes that read only version 3 of the archive's format. */
-  readonly hasOlderReaders?: boolean | undefined
 }
 
 export interface ArchiveLocation {
@@ -36,8 +34,6 @@ export interface ArchiveRange {
   readonly instrument: string
   readonly after: number
   readonly last: number
-  /** Set while the cluster has nodes that read only version 3 of the archive's format. */
-  readonly hasOlderReaders?: boolean | undefined
 }
 
 export interface Archive {

@@ -13,7 +13,6 @@
  */
 
 import { hasCode, messageOf, OrbitError, second } from '@orbitkv/base'
-import { clusterVersions } from '@orbitkv/routing'
 import { shareOfBacklog, UpkeepJob } from '@orbitkv/runtime'
 import { loadAndRun, type Shard } from '@orbitkv/shard'
 import type { Book } from '../book/book.ts'
@@ -244,7 +243,6 @@ export class Archiver {
     const sizesMax = this.#archive.sizesMax ?? sizesMaxDefault
     const isTransferable = consumesBatches(this.#archive)
     const restoredAt = this.#book.histories.at(-1)?.time
-    const hasOlderReaders = this.#shard.router.clusterVersion < clusterVersions.fifth
     const round = new Map<Instrument, Span>()
     const batches: ArchiveBatch[] = []
     let room = sizesMax.round
@@ -258,9 +256,7 @@ export class Archiver {
         }
         const { after, last, chunks } = batch
         if (chunks.length > 0)
-          batches.push(
-            lazyBatch({ instrument: instrument.name, id: last, chunks, isTransferable, restoredAt, hasOlderReaders }),
-          )
+          batches.push(lazyBatch({ instrument: instrument.name, id: last, chunks, isTransferable, restoredAt }))
         round.set(instrument, { after, last })
         room -= Math.min(instrument.counters.finished + instrument.counters.executions, last - after)
       } catch (error) {

@@ -4,7 +4,6 @@
  * No progress is stored. A new leader starts with the whole archive, and so finishes any merge that was interrupted.
  */
 
-import { clusterVersions } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import type { Book } from '../book/book.ts'
 import { type Instrument, putFormatMarker } from '../book/instruments.ts'
@@ -33,9 +32,9 @@ export class Merger {
   }
 
   tick(): void {
-    const { clock, router } = this.#shard
+    const { clock } = this.#shard
     // Older nodes cannot find a merged file.
-    if (clock.monotonic() < this.#dueAtMs || router.clusterVersion < clusterVersions.fourth) return
+    if (clock.monotonic() < this.#dueAtMs) return
     this.#dueAtMs = Number.POSITIVE_INFINITY
     void this.#mergeAll().finally(() => {
       this.#dueAtMs = clock.monotonic() + this.#intervalMs
@@ -44,15 +43,14 @@ export class Merger {
 
   /** An instrument that fails delays no other, and is tried again in the next pass. */
   async #mergeAll(): Promise<void> {
-    const { signal, router } = this.#shard
-    const older = router.clusterVersion < clusterVersions.fifth && { hasOlderReaders: true }
+    const { signal } = this.#shard
     let failure: unknown
     for (const instrument of [...this.#book.instruments.stored()].filter((one) => this.isBehind(one))) {
       const after = this.#merged.get(instrument) ?? 0
       const last = instrument.counters.archived
       try {
         if (!this.#isMarked) await this.#mark()
-        const range = { instrument: instrument.name, after, last, ...older }
+        const range = { instrument: instrument.name, after, last }
         await callArchive(() => this.#archive.mergeBatches!(range, signal))
         this.#merged.set(instrument, last)
       } catch (error) {

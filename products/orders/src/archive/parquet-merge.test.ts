@@ -4,12 +4,12 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { day, type OrbitError, Random } from '@orbitkv/base'
+import { Random } from '@orbitkv/base'
 import { MemoryDisk, realDisk } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { memoryArchive } from '../churn-suite.ts'
 import type { Archive, Order, Orders } from '../index.ts'
-import { Embedded, placement } from '../orders-suite.ts'
+import { Embedded, newReportId, placement } from '../orders-suite.ts'
 import { orderRelation } from './columns.ts'
 import { type ArchiveFiles, directoryFiles } from './directory.ts'
 import { parquetArchive } from './parquet.ts'
@@ -138,7 +138,7 @@ test('a look-up decompresses the ids, and one page of each other column', async 
 async function archiveSingly(orders: Orders, count: number, first = 0) {
   for (let index = first; index < first + count; index++) {
     const { id } = await orders.place(placement(`${index}`))
-    await orders.fill({ instrument: 'BTC', id, quantity: '2' })
+    await orders.fill({ reportId: newReportId(), instrument: 'BTC', id, quantity: '2' })
     await orders.archiveNow()
   }
 }
@@ -162,7 +162,6 @@ test('a store that starts to merge takes in its old files, and those of an instr
 
 test('without a recorded rule, a gap in the archive is an error, and a missing start is reported', async (t) => {
   const files = directoryFiles(new MemoryDisk(), '/archive')
-  const warnings = t.mock.method(process, 'emitWarning', () => {})
   const clock = new SimulatedClock()
   const options = { archive: await parquetArchive(files), onError: assert.ifError, clock }
   const embedded = await Embedded.open(t, options, { clock, disk: new MemoryDisk() })
@@ -184,40 +183,18 @@ test('without a recorded rule, a gap in the archive is an error, and a missing s
   assert.equal(await count(), 3)
 
   await files.delete(first)
-  assert.deepEqual([await count(), await count()], [2, 2])
-  assert.deepEqual(
-    warnings.mock.calls.map((call) => (call.arguments[0] as OrbitError).code),
-    [missing.code],
-  )
+  await assert.rejects(count(), { code: missing.code })
 })
 
-test('without a recorded rule, any row may be deleted, and the files of one week in any order', async (t) => {
-  t.mock.method(process, 'emitWarning', () => {})
-  const countOf = async (orders: Orders) => (await orders.listFinished({ user: 'ann' })).orders.length
-  const clock = new SimulatedClock()
-  const open = (archive: Archive) => Embedded.open(t, { archive, clock }, { clock, disk: new MemoryDisk() })
-  const rows = memoryArchive()
-  const withRows = await open(rows)
-  await archiveSingly(withRows.orders, 3)
-  rows.batches.delete('BTC 4')
-  assert.equal(await countOf(withRows.orders), 2)
-
-  const files = directoryFiles(new MemoryDisk(), '/archive')
-  const { orders } = await open(await parquetArchive(files))
-  let nowMs = clock.now()
-  t.mock.method(clock, 'now', () => nowMs)
-  for (const first of [0, 2]) {
-    await archiveSingly(orders, 2, first)
-    nowMs += 8 * day
-  }
-  const keys = keysOf(files).sort()
-  await files.delete(keys[1]!)
-  assert.equal(await countOf(orders), 3)
-  await files.delete(keys[2]!)
-  await assert.rejects(countOf(orders), { code: 'orders.archive_missing' })
+test('without a retention rule, a lost row fails the list that would lack it', async (t) => {
+  const archive = memoryArchive()
+  const { orders } = await Embedded.open(t, { archive }, { disk: new MemoryDisk() })
+  await archiveSingly(orders, 3)
+  archive.batches.delete('BTC 4')
+  await assert.rejects(orders.listFinished({ user: 'ann' }), { code: 'orders.archive_missing' })
 })
 
-test('no new folder is hidden once every node can read it, and the files of a hidden one stay in use', async () => {
+test('no new folder is hidden, and the files of a hidden one stay in use', async () => {
   const golden = directoryFiles(realDisk(), `${fixtures}/orders-archive-v4`)
   const files = directoryFiles(new MemoryDisk(), '/archive')
   const archive = await parquetArchive(files)
@@ -229,7 +206,11 @@ test('no new folder is hidden once every node can read it, and the files of a hi
     keysOf(files)
       .sort()
       .map((key) => key.split('/')[0])
-  await archive.store([{ ...batches[0], hasOlderReaders: true }], signal)
+  // The first file has the name that version 3 of the format gave it.
+  await archive.store([batches[0]], signal)
+  const [key] = keysOf(files)
+  await files.put(key.slice(1), await files.get(key))
+  await files.delete(key)
   await archive.store(batches, signal)
   assert.deepEqual(folders(), ['_65_74_68', ...Array(3).fill('x_65_74_68')])
   assert.deepEqual(keysOf(files).sort(), keysOf(golden).sort())

@@ -78,7 +78,7 @@ export async function openParquet(target: ArchiveFiles): Promise<Backend> {
     const { orders, executions } = tablesOf(batch)
     const rows = await unstoredExecutions(objects, decode, batch, signal)
     const table = rows === batch.executions ? executions : tableOfRows(executionRelation, rows)
-    const files = withVisibleFolders(target, batch.hasOlderReaders)
+    const files = withVisibleFolders(target)
     return allOf([
       storeFile(files, orderRelation, key, orders, batch.orders, signal),
       storeFile(files, executionRelation, `executions/${key}`, table, rows, signal),
@@ -136,7 +136,7 @@ export async function openParquet(target: ArchiveFiles): Promise<Backend> {
   }
 
   const mergeBatches: Archive['mergeBatches'] = (range, signal) =>
-    mergeFiles({ files: withVisibleFolders(target, range.hasOlderReaders), encode, decode }, range, signal)
+    mergeFiles({ files: withVisibleFolders(target), encode, decode }, range, signal)
   return {
     async store(batches, signal) {
       await inGroups(batches, (batch) => storeBatch(batch, signal))

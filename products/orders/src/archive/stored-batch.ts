@@ -18,7 +18,7 @@ import { viewOfBytes } from '../format/schema.ts'
 import type { Execution, Order } from '../types.ts'
 import type { Archive, ArchiveBatch } from './archive.ts'
 
-export interface PackedBatch extends Pick<ArchiveBatch, 'instrument' | 'id' | 'restoredAt' | 'hasOlderReaders'> {
+export interface PackedBatch extends Pick<ArchiveBatch, 'instrument' | 'id' | 'restoredAt'> {
   readonly chunks: readonly Uint8Array<ArrayBuffer>[]
   /**
    * Whether the archive's thread may take ownership of the chunks, which leaves the batch empty here. Cloning them
@@ -69,7 +69,6 @@ export function lazyBatch(packed: PackedBatch): ArchiveBatch {
     instrument: packed.instrument,
     id: packed.id,
     ...(packed.restoredAt !== undefined && { restoredAt: packed.restoredAt }),
-    ...(packed.hasOlderReaders && { hasOlderReaders: true }),
     get orders() {
       return contents().orders
     },

@@ -10,10 +10,9 @@ import { type ArchiveFiles, getIfPresent } from './directory.ts'
 const visible = (key: string): string => key.replace(/^(executions\/)?_/, '$1x_')
 const plain = (key: string): string => key.replace(/^(executions\/)?x_/, '$1_')
 
-/** With `hasOlderReaders`, new files keep the names of version 3. */
-export function withVisibleFolders(files: ArchiveFiles, hasOlderReaders = false): ArchiveFiles {
+export function withVisibleFolders(files: ArchiveFiles): ArchiveFiles {
   /** The name for a new file comes first. */
-  const namesOf = (key: string): string[] => [...new Set(hasOlderReaders ? [key, visible(key)] : [visible(key), key])]
+  const namesOf = (key: string): string[] => [...new Set([visible(key), key])]
   return {
     async head(key, options) {
       const [name, other] = namesOf(key)

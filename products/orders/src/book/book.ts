@@ -12,7 +12,6 @@ import { assert } from '@orbitkv/base'
 import { type HistoryStart, readHistories } from '@orbitkv/engine'
 import { WriteBatch } from '@orbitkv/records'
 import type { ShardOwner, Transaction } from '@orbitkv/store'
-import { add, subtract } from '../commands/amounts.ts'
 import type { InstrumentRules } from '../commands/rules.ts'
 import { ordersErrors } from '../errors.ts'
 import { EventBuffer } from '../events/event-buffer.ts'
@@ -29,18 +28,15 @@ import {
   readEvent,
   typeOf,
 } from '../format/chunks.ts'
-import { idOf, priceOf, readOrder, sideOf, unfilledOf } from '../format/record.ts'
-import { deleteValue, formatVersion, keyspaces, putValue, reportsFormatVersion } from '../format/schema.ts'
-import { assertFitsV1, needsUpgrade } from '../format/v1.ts'
+import { idOf, readOrder } from '../format/record.ts'
+import { formatVersion, keyspaces, putValue, reportsFormatVersion } from '../format/schema.ts'
 import { recordOf } from '../open/rows.ts'
 import type { Depth, OrderChange } from '../types.ts'
-import { DeprecatedBook } from './book-deprecated.ts'
 import { type Counters, type Instrument, Instruments, putFormatMarker, type Settings } from './instruments.ts'
 import { depthOf } from './queries.ts'
 import { loadInstruments, loadOrders } from './replay.ts'
-import { retiredKinds } from './retired.ts'
 
-export class Book extends DeprecatedBook {
+export class Book {
   readonly owner: ShardOwner
   readonly histories: readonly HistoryStart[]
   readonly instruments: Instruments
@@ -49,18 +45,8 @@ export class Book extends DeprecatedBook {
   readonly batch = new WriteBatch()
   readonly events = new EventBuffer()
   revision: number
-  /** Whether every node that may receive this shard's data can read the current storage format. */
-  isUpgraded: () => boolean = () => true
-  /** Whether the additions of storage format 3 may be written. */
-  writesV3: () => boolean = () => true
-  /** Whether every follower can tell a joined chunk from new events. */
-  joinsEvents: () => boolean = () => true
-  /** Whether report ids and late fills may be written. */
-  writesReports: () => boolean = () => true
   /** Whether expiry is held back (settle-mark.ts), so that queries must hide the orders that are past their time. */
   hidesDue = false
-  /** Whether the next write that changes an order also deletes the settle mark. */
-  dropsSettleMark = false
   /** Called for each event that another replica or process has written, once the book has applied it. */
   onFollowed: (instrument: Instrument, chunk: DataView, event: number) => void = () => {}
   /** Called after a transaction is written, for each instrument that has new events in its `pending` list. */
@@ -73,7 +59,6 @@ export class Book extends DeprecatedBook {
 
   /** Loads the instruments and their open orders. With `loadsOrders: false`, the caller runs `loadOrders` itself. */
   constructor(owner: ShardOwner, rules: ReadonlyMap<string, InstrumentRules>, { loadsOrders = true } = {}) {
-    super()
     this.owner = owner
     this.revision = owner.revision
     this.histories = readHistories(owner)
@@ -89,11 +74,6 @@ export class Book extends DeprecatedBook {
   /** An order in memory counts as expired if its expiry time is at most this. It is 0 unless expiry is held back. */
   hiddenUntilMs(): number {
     return this.hidesDue ? this.owner.now() : 0
-  }
-
-  /** Whether the instrument's records must still be written in storage format 1, because older nodes may read them. */
-  writesV1({ counters }: Instrument): boolean {
-    return counters.format === 1 && !this.isUpgraded()
   }
 
   /**
@@ -124,8 +104,8 @@ export class Book extends DeprecatedBook {
   }
 
   /**
-   * Adds the instrument to the current transaction and returns its mutable counters. Once all nodes are upgraded, this
-   * also switches the instrument to the current storage format.
+   * Adds the instrument to the current transaction and returns its mutable counters. This also switches
+   * the instrument to the current storage format.
    */
   touch(instrument: Instrument): Counters {
     if (instrument.before !== undefined) return instrument.counters
@@ -133,7 +113,7 @@ export class Book extends DeprecatedBook {
     if (this.instruments.store(instrument)) this.#created.push(instrument)
     instrument.before = { ...instrument.counters }
     this.#touched.push(instrument)
-    if (instrument.counters.format === 1 && this.isUpgraded()) instrument.counters.format = formatVersion
+    if (instrument.counters.format === 1) instrument.counters.format = formatVersion
     return instrument.counters
   }
 
@@ -143,7 +123,7 @@ export class Book extends DeprecatedBook {
    */
   place(instrument: Instrument, event: number, userHash: number, clientHash: number): void {
     const { view } = this.events
-    const counters = this.#admit(instrument, event, 0)
+    const counters = this.#admit(instrument, event)
     instrument.open.insert(view, orderOf(view, event), userHash, clientHash)
     instrument.pending.push(event)
     counters.sequence = instrument.nextSequence
@@ -154,7 +134,7 @@ export class Book extends DeprecatedBook {
   change(instrument: Instrument, event: number, row: number): void {
     const { view } = this.events
     const { open } = instrument
-    const counters = this.#admit(instrument, event, row)
+    const counters = this.#admit(instrument, event)
     const isFill = isExecution(view, event)
     const isFinal = finishesOrder(view, event)
     this.events.keepReplaced(open.rows.view, recordOf(row))
@@ -171,7 +151,7 @@ export class Book extends DeprecatedBook {
 
   /** Adds the late fill at offset `event` in `events`. `before` holds the record of the finished order. */
   fillFinished(instrument: Instrument, event: number, before: DataView): void {
-    const counters = this.#admit(instrument, event, 0)
+    const counters = this.#admit(instrument, event)
     this.events.keepReplaced(before, 0)
     instrument.pending.push(event)
     counters.sequence = instrument.nextSequence
@@ -200,7 +180,6 @@ export class Book extends DeprecatedBook {
 
   /** Stores an instrument's settings, in a transaction of its own. */
   configure(instrument: Instrument, settings: Settings): void {
-    if (this.writesV1(instrument)) throw needsUpgrade('changing an instrument')
     if (instrument.isRetired) throw ordersErrors.retired({ instrument: instrument.name })
     const json = JSON.stringify(settings)
     this.write(() => {
@@ -211,22 +190,12 @@ export class Book extends DeprecatedBook {
     instrument.adopt(JSON.parse(json))
   }
 
-  /** Runs the final checks on an event and adds it to the transaction. If a check throws, nothing has changed. */
-  #admit(instrument: Instrument, event: number, row: number): Counters {
+  /** Adds an event to the transaction. */
+  #admit(instrument: Instrument, event: number): Counters {
     endEvent(this.events.view, event)
-    if (this.writesV1(instrument)) this.#assertFitsV1(instrument, event, row)
     const counters = this.touch(instrument)
     this.events.keep(event)
     return counters
-  }
-
-  #assertFitsV1(instrument: Instrument, event: number, row: number): void {
-    const { view } = this.events
-    const { open } = instrument
-    const order = orderOf(view, event)
-    const level = open.levels.at(sideOf(view, order), priceOf(view, order, open))
-    const own = row !== 0 && open.levels.of(row) === level ? unfilledOf(open.rows.view, recordOf(row), open) : 0
-    assertFitsV1(view, event, add(subtract(open.levels.total(level), own), unfilledOf(view, order, open)), instrument)
   }
 
   #append<Result>(change: () => Result, alongside: ((tx: Transaction) => unknown) | undefined): Result {
@@ -237,8 +206,6 @@ export class Book extends DeprecatedBook {
         this.events.writeTo(batch, instrument)
         instrument.writeTo(batch)
       }
-      const dropsMark = this.dropsSettleMark && this.#touched.some(({ pending }) => pending.length > 0)
-      if (dropsMark) deleteValue(batch, keyspaces.retiredIndex, [retiredKinds.settle])
       const changes = batch.changes()
       if (changes.length === 0) return result
       // The batch gets a revision of its own, because followers resume by revision.
@@ -246,7 +213,6 @@ export class Book extends DeprecatedBook {
       if (alongside === undefined) owner.write(changes)
       else owner.writeWith(changes, alongside)
       owner.endBatch()
-      if (dropsMark) this.dropsSettleMark = false
       return result
     } catch (error) {
       for (const instrument of this.#touched) this.#rollBack(instrument)

@@ -131,16 +131,6 @@ export class Instrument {
     this.adopt({})
   }
 
-  /** @deprecated Use `open.priceScale`. */
-  get priceScale(): number {
-    return this.open.priceScale
-  }
-
-  /** @deprecated Use `open.quantityScale`. */
-  get quantityScale(): number {
-    return this.open.quantityScale
-  }
-
   get nextSequence(): number {
     return Math.max((this.counters.sequence || this.sequenceFloor) + 1, this.sequenceMin)
   }
@@ -317,16 +307,6 @@ export class Instruments {
 
   numbered(number: number): Instrument {
     return this.#byNumber.get(number)!
-  }
-
-  /** @deprecated Use `instrument.counters`. */
-  get({ counters }: Instrument, counter: keyof Counters): number {
-    return counters[counter]
-  }
-
-  /** @deprecated Use `instrument.describe`. */
-  describe(instrument: Instrument): InstrumentInfo {
-    return instrument.describe()
   }
 
   /** Gives an instrument its number, unless it has one. Returns whether it was new. */

@@ -30,7 +30,7 @@ async function open(t: TestContext, options: Partial<OrdersOptions> = {}) {
   async function churn(count: number, instruments: readonly string[], ms: number) {
     const commands = Array.from({ length: count }, (_, index) => {
       const order = placement(`${placed++}`, { instrument: instruments[index % instruments.length]! })
-      return [order, { ...order, type: 'fill', quantity: '1' }, { ...order, type: 'cancel' }] as Command[]
+      return [order, { ...order, type: 'fill', version: 1, quantity: '1' }, { ...order, type: 'cancel' }] as Command[]
     })
     assert.ok((await orders.execute(commands.flat())).every(({ error }) => error === undefined))
     await clock.advanceAwaiting(ms)
@@ -64,16 +64,13 @@ test('a page asks the archive only for its own orders, and reads little of a lon
     await assert.rejects(orders.listTrades({ user, ...query } as never), { code: 'orders.bad_request' })
 })
 
-test('what was stored at cluster version 2 is listed after the upgrade, without the rows that the archive has lost', async (t) => {
-  const { clock, host, archive, orders, churn } = await open(t, { eventsKept: 3000 })
-  host.router.clusterVersion = 2
+test('a list leaves out the rows that the retention rule of the archive has removed', async (t) => {
+  const { clock, archive, orders, churn } = await open(t, { eventsKept: 3000, archiveKeptMs: 1 })
   for (let round = 0; round < 12; round++) {
     await churn(500, ['A', 'B'], 1000)
     if (round < 6) await orders.archiveNow()
   }
   await clock.advanceAwaiting(11_000)
-  await assert.rejects(orders.listTrades({ user }), { code: 'orders.upgrade_pending', message: /version 3/ })
-  host.router.clusterVersion = 3
   assert.equal((await readList(orders, 'listTrades', { user, limit: 1000 })).length, 6000)
   await churn(100, ['A'], 11_000)
   await orders.archiveNow()
@@ -84,34 +81,6 @@ test('what was stored at cluster version 2 is listed after the upgrade, without 
   for (const [key, rows] of archive.batches) archive.batches.set(key, rows.filter(isKept))
   assert.deepEqual(await readList(orders, 'listFinished', { user, limit: 170 }), all.filter(isKept))
   assert.equal(all.length, 6100)
-})
-
-test('long runs of lost rows whose receipts have no time give short pages, and hide no older order', async (t) => {
-  const { host, archive, orders, churn } = await open(t)
-  host.router.clusterVersion = 2
-  await churn(4, ['A', 'B'], 10)
-  for (let round = 0; round < 2; round++) await churn(3000, ['A', 'B'], 10)
-  await orders.archiveNow()
-  for (const [key, rows] of archive.batches)
-    archive.batches.set(
-      key,
-      rows.filter((one) => Number(one.clientOrderId) < 4),
-    )
-  host.router.clusterVersion = 3
-  await churn(3, ['A'], 10)
-  const finds = t.mock.method(archive, 'find')
-  const found = []
-  for (let [cursor, pageCount] = [undefined as string | undefined, 0]; pageCount === 0 || cursor; pageCount++) {
-    finds.mock.resetCalls()
-    const page = await orders.listFinished({ user, cursor })
-    assert.ok(
-      finds.mock.callCount() < 3000 && pageCount < 10,
-      `${finds.mock.callCount()} look-ups in page ${pageCount}`,
-    )
-    found.push(...page.orders.map(({ clientOrderId }) => clientOrderId))
-    cursor = page.next
-  }
-  assert.deepEqual(found, ['6006', '6005', '6004', '2', '0', '3', '1'])
 })
 
 test('receipts are pruned after their time, and the index and the store stop growing', async (t) => {

@@ -6,7 +6,6 @@
  */
 
 import { hasCode, OrbitError, second } from '@orbitkv/base'
-import { clusterVersions } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import type { InstrumentRules } from '../commands/rules.ts'
 import { flushEntries, IndexWriter } from '../index/index-writer.ts'
@@ -99,12 +98,8 @@ export class Loader {
   }
 
   *#load(): Steps {
-    const { store, router } = this.#shard
+    const { store } = this.#shard
     this.book = new Book(store.owner, this.#rules, { loadsOrders: false })
-    this.book.isUpgraded = () => router.clusterVersion >= clusterVersions.second
-    this.book.writesV3 = () => router.clusterVersion >= clusterVersions.third
-    this.book.joinsEvents = () => router.clusterVersion >= clusterVersions.fifth
-    this.book.writesReports = () => router.clusterVersion >= clusterVersions.seventh
     this.#isWhole = false
     // A follower's store changes during the load, so it reads from a snapshot.
     const snapshot = this.follows ? store.snapshot({ name: 'orders' }) : undefined
@@ -129,7 +124,7 @@ export class Loader {
    */
   #indexLoaded(instrument: Instrument): void {
     const shard = this.#shard
-    if (instrument.index.recentCount < 4 * flushEntries || this.book.writesV1(instrument)) return
+    if (instrument.index.recentCount < 4 * flushEntries) return
     try {
       shard.store.owner.beginTurn()
       new IndexWriter(this.book, instrument).flush(flushEntries)

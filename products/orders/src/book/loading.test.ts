@@ -9,9 +9,8 @@ import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { ShardHost } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import { Churn, anyInstrument as instruments } from '../churn-suite.ts'
-import { keyspaces } from '../format/schema.ts'
 import { Orders, ordersService } from '../index.ts'
-import { openStore, placement } from '../orders-suite.ts'
+import { openStore } from '../orders-suite.ts'
 
 async function replica(t: TestContext, clock: SimulatedClock) {
   const errors: unknown[] = []
@@ -112,38 +111,4 @@ test('a load that failed is tried again', async (t) => {
   await clock.advanceAwaiting(11_000)
   await churn.assertOpen(orders)
   assert.equal(errors.splice(0)[0], failure)
-})
-
-test('a follower that takes over while version 1 is being indexed knows every client order id', async (t) => {
-  const clock = new SimulatedClock()
-  const [first, second] = [await replica(t, clock), await replica(t, clock)]
-  first.host.router.clusterVersion = second.host.router.clusterVersion = 1
-  first.store.lead(1)
-  first.host.attach(0, first.store, { role: 'leader', epoch: 1 })
-  // These orders produce more index entries than one flush can take.
-  const placements = Array.from({ length: 22_000 }, (_, index) => placement(`c${index}`))
-  for (let start = 0; start < placements.length; start += 200) {
-    const some = placements.slice(start, start + 200)
-    await first.orders.execute(some.flatMap((one) => [one, { ...one, type: 'cancel' }]))
-  }
-  await ship(first.store, second.store)
-
-  // The first replica saw the events with their sequence numbers. The second loads them from the archive's queue in
-  // format version 1, which has no sequence numbers.
-  first.store.follow()
-  first.host.attach(0, first.store, { role: 'follower', epoch: 2 })
-  second.store.lead(2)
-  second.host.attach(0, second.store, { role: 'leader', epoch: 2 })
-  await second.orders.instruments()
-  first.host.router.clusterVersion = second.host.router.clusterVersion = 2
-  await clock.advanceAwaiting(1500)
-  await second.store.flush()
-  await ship(second.store, first.store)
-  assert.ok(first.store.owner.count(keyspaces.index) > 0)
-
-  first.store.lead(3)
-  await first.store.flush()
-  first.host.attach(0, first.store, { role: 'leader', epoch: 3 })
-  const repeats = await first.orders.execute(placements.slice(-1000))
-  assert.equal(repeats.filter((result) => result.error === undefined && result.duplicate).length, 1000)
 })

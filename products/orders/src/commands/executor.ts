@@ -17,7 +17,6 @@ import {
   findById,
   findOrder,
   holdingsOf,
-  liveRows,
   orderOfFound,
   viewOfFound,
 } from '../book/queries.ts'
@@ -39,7 +38,6 @@ import {
   writeIdentity,
 } from '../format/record.ts'
 import { copyWords, setU48, u48Max } from '../format/schema.ts'
-import { needsUpgrade } from '../format/v1.ts'
 import { userKeyOf } from '../index/keys.ts'
 import { recordOf } from '../open/rows.ts'
 import { limits, type OrderChange, type OrderFilter, type Side, sides } from '../types.ts'
@@ -47,11 +45,18 @@ import { add, subtract } from './amounts.ts'
 import { assertText, badRequest, badSide, integerIn } from './checks.ts'
 import { type CommandBatch, type CommandDraft, Outcome, type TextInput } from './draft.ts'
 import { badType } from './fields.ts'
-import { ArchivedRows, recordForLateFill, reportsNeedUpgrade } from './late-fills.ts'
+import { ArchivedRows, recordForLateFill } from './late-fills.ts'
 import { Lookahead, type Upcoming } from './lookahead.ts'
 import { RateLimiter } from './rate-limiter.ts'
 import { checkTaking, executionPrice, takenBy } from './taking.ts'
-import { assertNoForeignFields, assertNoIgnoredTerms, isSamePlacement, isSameReport, isSameTrade } from './terms.ts'
+import {
+  assertNoForeignFields,
+  assertNoIgnoredTerms,
+  assertRepeatable,
+  isSamePlacement,
+  isSameReport,
+  isSameTrade,
+} from './terms.ts'
 import { eventOf, type Transition, transitions } from './transitions.ts'
 
 /** Reads and writes the caller's own keys, in the same commit as the changes of orders. */
@@ -301,9 +306,7 @@ export class Executor {
 
   #openCount(instrument: Instrument, keyOfUser: number, user: TextInput): number {
     const { open } = instrument
-    const account = open.accounts.find(keyOfUser | 0, user.view, 0, user.length)
-    if (account === 0 || !this.#book.hidesDue) return open.accounts.count(account)
-    return liveRows(this.#book, instrument, open.rowsOf(account)).length
+    return open.accounts.count(open.accounts.find(keyOfUser | 0, user.view, 0, user.length))
   }
 
   #repeatPlacement(instrument: Instrument, command: CommandDraft, found: number | KeptEvent): void {
@@ -321,7 +324,6 @@ export class Executor {
 
   #change(instrument: Instrument, type: Transition, command: CommandDraft): void {
     const { reportId, allowLate } = command
-    if ((reportId.isGiven || allowLate) && !this.#book.writesReports()) throw reportsNeedUpgrade()
     if (reportId.isGiven && this.#repeatReport(instrument, command)) return
     const found = findOrder(this.#book, instrument, command)
     if (allowLate && typeof found !== 'number') {
@@ -329,20 +331,15 @@ export class Executor {
       return
     }
     const row = this.#openRow(instrument, found, type, 'version', command.version, allowLate)
-    // The gRPC service of cluster version 1 gives every command an expiry, 0 by default.
-    if (command.expiresAt === 0 && !this.#book.isUpgraded()) command.expiresAt = undefined
     assertNoIgnoredTerms(command, instrument.open.rows.view, recordOf(row))
     if (type === 'cancel' || type === 'expire') this.#finish(instrument, row, type)
     else if (type === 'amend') this.#amend(instrument, row, command)
     else {
       if (type === 'fill' && !allowLate) assertNotHalted(instrument)
-      const executedAt = type === 'fill' && !this.#book.writesV1(instrument) ? this.#nowMs : 0
-      this.#take(
-        instrument,
-        row,
-        type,
-        takenBy(command, instrument, instrument.open.rows.view, recordOf(row), executedAt, this.#book),
-      )
+      const executedAt = type === 'fill' ? this.#nowMs : 0
+      const taken = takenBy(command, instrument, instrument.open.rows.view, recordOf(row), executedAt, this.#book)
+      assertRepeatable(command)
+      this.#take(instrument, row, type, taken)
     }
   }
 
@@ -365,6 +362,7 @@ export class Executor {
     assertVersion(before, 0, 'version', command.version)
     assertNoIgnoredTerms(command, before, 0)
     const taken = { ...takenBy(command, instrument, before, 0, this.#nowMs, this.#book), isLate: true }
+    assertRepeatable(command)
     this.#book.fillFinished(instrument, this.#writeTaking(instrument, before, 0, 'fill', taken), before)
   }
 
@@ -409,7 +407,7 @@ export class Executor {
     if (rules.ordersPerSecondMax !== unlimited)
       this.#checkRate(instrument, userKeyOf(instrument.seed, open.rows.view, old))
     const unfilled = subtract(quantity, filled)
-    const losesPriority = (price !== amounts.price || unfilled > amounts.unfilled) && !this.#book.writesV1(instrument)
+    const losesPriority = price !== amounts.price || unfilled > amounts.unfilled
     amounts.price = price
     amounts.unfilled = unfilled
     const event = this.#book.events.next()
@@ -426,7 +424,6 @@ export class Executor {
     const buyId = integerIn('buyId', command.id, 1, u48Max)
     const sellId = integerIn('sellId', command.sellId, 1, u48Max)
     assertText(tradeId)
-    if (book.writesV1(instrument)) throw needsUpgrade('a trade')
     const earlier = book.kept.byTradeId(instrument, tradeId)
     if (earlier !== undefined) {
       this.#repeatTrade(instrument, command, earlier)
@@ -457,8 +454,6 @@ export class Executor {
 
   #reportDuplicate(instrument: Instrument, found: number | KeptEvent, sequence: number): void {
     this.#report(viewOfFound(found, instrument), orderOfFound(found), sequence, true)
-    if (typeof found === 'number' && instrument.open.expiries.isDue(found, this.#book.hiddenUntilMs()))
-      this.#outcome.state = 'expired'
   }
 
   #tradedRow(instrument: Instrument, side: Side, id: number, version: number | undefined): number {

@@ -1,7 +1,9 @@
 /**
- * Checks the names of the fields in callers' arguments. Callers pass their own objects, so a field that the store does
- * not know is ignored. It is refused, with `orders.bad_request`, only if the caller seems to expect it to take effect:
- * it misspells a field that is missing, or it is a term of an order that this call would ignore.
+ * Checks the names of the fields in callers' arguments, and fails with `orders.bad_request`.
+ *
+ * A filter may have no field that the store does not know, since it would select too much. A command or a reference to an
+ * order may be the caller's own object. There an unknown field is refused only if the caller seems to expect it to take
+ * effect: it misspells a field that is missing, or it is a term of an order that this call would ignore.
  */
 
 import { nearest } from '@orbitkv/base'
@@ -61,28 +63,54 @@ const synonyms = new Map([
   ['qty', 'quantity'],
   ['orderid', 'id'],
 ])
-/** A filter that is ignored selects too much, such as the orders of all users. */
-const filterSynonyms = new Map([...synonyms, ['owner', 'user'], ['account', 'user'], ['symbol', 'instrument']])
+/** A field of a reference that is ignored may reach the order of another user. */
+const filterSynonyms = new Map([
+  ...synonyms,
+  ['owner', 'user'],
+  ['account', 'user'],
+  ['trader', 'user'],
+  ['customer', 'user'],
+  ['symbol', 'instrument'],
+])
 
-/** What other queries page and filter by. A list that ignored these would return its first page for ever. */
-const foreignToLists = ['after', 'before', 'next', 'state']
+/** The arguments that are not filters. */
+const ownObjects: readonly ArgumentKind[] = ['order', 'trade', 'get', 'executions', 'execute', 'connect']
 
 /** Whether a value is, or was copied from, an order or an acknowledgement that the store returned. */
 export const isReturned = (value: object): boolean => (value as { state?: unknown }).state !== undefined
 
 export function assertFields(value: unknown, kind: ArgumentKind): void {
-  if (typeof value === 'object' && value !== null) for (const field in value) assertField(value, field, kind)
+  if (typeof value !== 'object' || value === null) return
+  assertDefined(value, kind)
+  for (const field in value) assertField(value, field, kind)
+}
+
+/** Refuses a field that restricts a call if it is undefined, as `user: session.user` is for a guest. */
+export function assertDefined(value: unknown, kind: ArgumentKind): void {
+  if (typeof value !== 'object' || value === null || kind === 'trade') return
+  const { user, instrument, side } = value as Record<string, unknown>
+  const expected = 'given a value or left out, not undefined'
+  if (user === undefined && 'user' in value) throw badRequest('user', expected)
+  if (instrument === undefined && 'instrument' in value) throw badRequest('instrument', expected)
+  if (kind === 'cancelAll' && side === undefined && 'side' in value) throw badRequest('side', expected)
 }
 
 export function assertField(value: object, field: string, kind: ArgumentKind): void {
   const known: readonly string[] = fieldsOf[kind]
   const given = value as Record<string, unknown>
-  if (known.includes(field) || given[field] === undefined || (returnedFields.has(field) && isReturned(value))) return
+  // An order that the store has returned may serve as a filter, with all its fields.
+  const isFilter = !ownObjects.includes(kind) && !(isReturned(value) && given.version !== undefined)
+  if (
+    known.includes(field) ||
+    (given[field] === undefined && !isFilter) ||
+    (returnedFields.has(field) && isReturned(value))
+  )
+    return
   const name = folded(field)
   const synonym = (kind === 'order' || kind === 'trade' ? synonyms : filterSynonyms).get(name)
   const meant = known.find((one) => given[one] === undefined && (one === synonym || misspells(name, one.toLowerCase())))
   if (meant !== undefined) throw badRequest(field.slice(0, 64), `spelled ${meant}`)
-  if (orderTerms.has(name) || (kind === 'list' && foreignToLists.includes(field)))
+  if (isFilter || orderTerms.has(name))
     throw badRequest(field.slice(0, 64), `left out; the fields here are ${known.join(', ')}`)
   checkReportField(value, field)
 }

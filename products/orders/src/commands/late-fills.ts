@@ -8,7 +8,6 @@
 
 import { OrbitError } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
-import { clusterVersions } from '@orbitkv/routing'
 import type { Book } from '../book/book.ts'
 import type { Instrument } from '../book/instruments.ts'
 import { isRejection, ordersErrors } from '../errors.ts'
@@ -35,12 +34,9 @@ import {
   writeIdentity,
 } from '../format/record.ts'
 import { copyWords, setU48 } from '../format/schema.ts'
-import { needsUpgrade } from '../format/v1.ts'
 import type { Order } from '../types.ts'
 import { type Amount, rescale, subtract } from './amounts.ts'
 import { CommandDraft } from './draft.ts'
-
-export const reportsNeedUpgrade = (): Error => needsUpgrade('reportId or allowLate', clusterVersions.seventh)
 
 export interface RowSource {
   find(instrument: string, receipt: Archived): Promise<Order | undefined>

@@ -85,6 +85,11 @@ const isOneOf = (input: DecimalInput, scale: number, values: readonly unknown[])
 const ignored = (field: string, { type }: CommandDraft): Error =>
   badRequest(field, `left out or that of the order, since ${type} does not act on it`)
 
+/** Rejects a fill or reduction that would count twice if it were repeated. */
+export function assertRepeatable({ type, reportId, version }: CommandDraft): void {
+  if (!reportId.isGiven && version === undefined) throw badRequest('reportId or version', `given in each ${type}`)
+}
+
 /** Rejects fields that do not apply to the command's type, such as a `tradeId` on a placement. */
 export function assertNoForeignFields(command: CommandDraft): void {
   const field = foreignFieldOf(command)

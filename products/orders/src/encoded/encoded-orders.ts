@@ -4,7 +4,7 @@
  */
 
 import { hasCode, OrbitError } from '@orbitkv/base'
-import { clusterVersions, type Job, type Router, toPlainError } from '@orbitkv/routing'
+import { type Job, type Router, toPlainError } from '@orbitkv/routing'
 import { ordersErrors } from '../errors.ts'
 import { slotOfInstrument } from '../format/schema.ts'
 import { serviceName } from '../service.ts'
@@ -62,13 +62,6 @@ export class EncodedOrders {
 
   constructor(router: Router) {
     this.#router = router
-  }
-
-  /**
-   * Whether protobuf batches can be sent. False while the cluster has older nodes, which accept only command objects.
-   */
-  get isAvailable(): boolean {
-    return this.#router.clusterVersion >= clusterVersions.second
   }
 
   /** Creates a pipeline. Batches that share one take effect in submission order, even across failovers and splits. */

@@ -12,13 +12,11 @@ import {
   endOf,
   eventBytesMax,
   firstEvent,
-  isKept,
   sequenceOf,
   writeChunkHeader,
 } from '../format/chunks.ts'
 import { lengthOf, recordBytesMax } from '../format/record.ts'
-import { copyWords, type Key, keyspaces, putValue } from '../format/schema.ts'
-import { eventsAsV1 } from '../format/v1.ts'
+import { copyWords, keyspaces, putValue } from '../format/schema.ts'
 
 export class EventBuffer {
   view: DataView = new DataView(new ArrayBuffer(64 * KiB))
@@ -53,32 +51,17 @@ export class EventBuffer {
   /** Adds the instrument's pending events to its history. */
   writeTo(batch: WriteBatch, instrument: Instrument): void {
     const { view } = this
-    const { pending, counters } = instrument
+    const { pending } = instrument
     for (let first = 0, end = 0; first < pending.length; first = end) {
       let bytes = firstEvent
       for (; end < pending.length && end - first < chunkEventsMax && bytes + eventBytesMax <= chunkBytesMax; end++)
         bytes += endOf(view, pending[end]!) - pending[end]!
       const key = [instrument.number, sequenceOf(view, pending[end - 1]!)] as const
-      if (counters.format === 1) {
-        this.#putV1(batch, instrument, key, pending.slice(first, end))
-        continue
-      }
       const start = batch.reserve(bytes)
       const target = batch.view
       let at = writeChunkHeader(target, start)
       for (let i = first; i < end; i++) at = copyWords(view, pending[i]!, endOf(view, pending[i]!), target, at)
       putValue(batch, keyspaces.events, key, batch.bytes, start, at)
     }
-  }
-
-  /**
-   * Writes a chunk in format version 1. That format also copies order-finishing events to the archive's queue (outbox)
-   * in the same batch.
-   */
-  #putV1(batch: WriteBatch, instrument: Instrument, key: Key, events: readonly number[]): void {
-    const kept = events.filter((event) => isKept(this.view, event))
-    putValue(batch, keyspaces.events, key, eventsAsV1(this.view, events, instrument))
-    if (kept.length > 0) putValue(batch, keyspaces.outbox, key, eventsAsV1(this.view, kept, instrument))
-    instrument.counters.outboxed = instrument.counters.sequence
   }
 }

@@ -7,7 +7,6 @@
  * the chunk it is matched by content, because format version 1 does not store the sequence number of each event.
  */
 
-import type { HistoryStart } from '@orbitkv/engine'
 import type { Book } from '../book/book.ts'
 import type { Instrument } from '../book/instruments.ts'
 import type { TextInput } from '../commands/draft.ts'
@@ -36,7 +35,7 @@ import {
   stateOf,
   userOf,
 } from '../format/record.ts'
-import { keyOf, keysFrom, keyspaces, numberInKey, reportsFormatVersion } from '../format/schema.ts'
+import { keysFrom, keyspaces, numberInKey, reportsFormatVersion } from '../format/schema.ts'
 import { chunkOf } from '../format/v1.ts'
 import { executionsKey, orderKey, reportKey, tradeKey, userKey } from '../index/keys.ts'
 import type { Execution, Order } from '../types.ts'
@@ -81,8 +80,6 @@ export function finishedOrderOf({ view, event, order, batch }: KeptEvent, instru
 }
 
 type Match = (view: DataView, order: number, event: number) => boolean
-
-const oldestChunksMax = 8
 
 export class KeptEvents {
   readonly #book: Book
@@ -161,46 +158,6 @@ export class KeptEvents {
     // The sequence numbers of format version 1 are not exact, so the event itself decides.
     const last = this.byId(instrument, value.id)
     return last !== undefined && isLateFill(last.view, last.event) && sequenceOf(last.view, last.event) > sequence
-  }
-
-  /** The oldest archived order that the store remembers, unless a long run of executions precedes it. */
-  oldestArchived(instrument: Instrument): Archived | undefined {
-    let after = instrument.index.manifest.pruned ?? 0
-    for (let chunks = 0; chunks < oldestChunksMax && after < instrument.counters.archived; chunks++) {
-      const { view, key } = this.#chunkAt(instrument, after + 1)
-      const [oldest] = matchesIn(view, isFinished)
-      if (oldest !== undefined) return finishedOrderOf(oldest, instrument.name) as Archived
-      after = key
-    }
-    return undefined
-  }
-
-  /** The last order that was archived before a history started, and the first archived one that finished since. */
-  archivedAround(instrument: Instrument, history: HistoryStart): { before?: Archived; since?: Archived } {
-    const { number, name, index, counters } = instrument
-    const ordersIn = (view: DataView): Archived[] =>
-      matchesIn(view, isFinished).map((event) => finishedOrderOf(event, name) as Archived)
-    const pruned = index.manifest.pruned ?? 0
-    // Receipts are written in the order of their keys, so a bisection finds the last that is older than the history.
-    let low = pruned
-    for (let high = counters.archived; low < high; ) {
-      const middle = Math.ceil((low + high) / 2)
-      const { key, revision } = this.#chunkAt(instrument, middle)
-      if (revision < history.revision) low = key
-      else high = middle - 1
-    }
-    const nearest = (after: number, last: number, reverse: boolean): Archived | undefined => {
-      const range = { gt: keyOf(number, after), lte: keyOf(number, last), reverse, limit: oldestChunksMax }
-      for (const record of this.#book.owner.range(keyspaces.receipts, range)) {
-        const orders = ordersIn(chunkOf(record, keyspaces.receipts, instrument))
-        const order = reverse ? orders.at(-1) : orders.find(({ time = 0 }) => time > history.time)
-        if (order !== undefined) return order
-      }
-      return undefined
-    }
-    const before = nearest(pruned, low, true)
-    const since = nearest(low, counters.archived, false)
-    return { ...(before && { before }), ...(since && { since }) }
   }
 
   /** Whether `history` or `trades` may find anything for the user. It does not read the store. */

@@ -41,7 +41,7 @@ import {
   u48Max,
   viewOfBytes,
 } from '../format/schema.ts'
-import { chunkOf, receiptsAsV1 } from '../format/v1.ts'
+import { chunkOf } from '../format/v1.ts'
 
 /** A range of one instrument's sequence numbers, with an exclusive start and an inclusive end. */
 export interface Span {
@@ -155,7 +155,6 @@ export class Outbox {
     let end = writeBatchMarker(receipts, this.#continueReceipts(instrument), confirmed)
     let bytes = 0
     let isEmpty = true
-    const isTimed = this.#book.writesV3()
     for (const { keyspace, record } of this.#unarchived(instrument, after, confirmed)) {
       const chunk = chunkOf(record, keyspace, instrument)
       const { byteLength } = chunk
@@ -168,7 +167,7 @@ export class Outbox {
       for (let event = firstEvent; event < byteLength; event = endOf(chunk, event)) {
         if (!isKept(chunk, event)) continue
         isEmpty = false
-        end = writeReceipt(chunk, event, receipts, end, isTimed)
+        end = writeReceipt(chunk, event, receipts, end, true)
         if (finishesOrder(chunk, event)) counters.finished--
         if (isExecution(chunk, event)) counters.executions--
       }
@@ -209,7 +208,7 @@ export class Outbox {
   #putReceipts(instrument: Instrument, end: number): void {
     const { number, counters } = instrument
     const chunk = new DataView(this.#receipts.buffer, 0, end)
-    const value = counters.format === 1 ? receiptsAsV1(chunk, instrument) : copyOf(chunk)
+    const value = copyOf(chunk)
     putValue(this.#book.batch, keyspaces.receipts, [number, counters.archived], value)
   }
 

@@ -13,16 +13,13 @@ import { type TestContext, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { gunzipSync } from 'node:zlib'
 import { copyKey, copyValue, engineErrors } from '@orbitkv/engine'
-import { WriteBatch } from '@orbitkv/records'
-import { MemoryDisk } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
-import { hostStore } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import { memoryArchive } from '../churn-suite.ts'
-import { type Execution, type Order, type OrderEvent, Orders, openOrders, ordersService } from '../index.ts'
-import { instruments, openStore, placement, temporaryFolder } from '../orders-suite.ts'
+import { type Execution, type Order, type OrderEvent, Orders, openOrders } from '../index.ts'
+import { openStore, temporaryFolder } from '../orders-suite.ts'
 import { readList } from '../trial-suite.ts'
-import { deleteValue, instrumentInKey, keyspaces, numberInKey, putValue } from './schema.ts'
+import { keyspaces } from './schema.ts'
 
 const fixtures = fileURLToPath(new URL('../../../../fixtures/', import.meta.url))
 const [v1, v2, v3] = ['orders-v1-aged', 'orders-v2', 'orders-v3'].map((name) => ({
@@ -117,9 +114,6 @@ async function assertLists(orders: Orders, fixture: Fixture): Promise<void> {
   )
 }
 
-const valuesOf = ({ owner }: Store, keyspace: number) =>
-  Array.from(owner.range(keyspace, {}), (record) => Buffer.concat([copyKey(record), copyValue(record)]).toString('hex'))
-
 for (const fixture of [v1, v2, v3]) {
   test(`${fixture.name} opens whole, and stays whole when it is indexed, checkpointed and archived`, async (t) => {
     const { store, clock, options } = await openFixture(t, fixture)
@@ -185,95 +179,6 @@ test('a migration that stops after any of its writes loses nothing, and is compl
     await orders.archiveNow()
     await assertWhole(orders, v1, 29)
     assert.equal(store.owner.count(keyspaces.pagesV1), 0)
-    await orders.close()
-    await store.close()
-  }
-})
-
-test('at cluster version 1, a leader writes the bytes that the release writes, and refuses what they cannot hold', async (t) => {
-  const clock = new SimulatedClock()
-  const store = await openStore('/data', { clock, disk: new MemoryDisk() })
-  const host = hostStore(store, clock, assert.ifError)
-  host.router.clusterVersion = 1
-  const rules = { ...v1.instruments, NEG: { tick: '1', lot: '1', priceMin: '-5' } }
-  host.register(ordersService({ instruments: rules, archive: memoryArchive(), archiveIntervalMs: 3_600_000 }))
-  const orders = new Orders(host.router)
-  for (const { at, commands, archives } of v1.steps) {
-    await clock.advanceAwaiting(at - clock.now())
-    await orders.execute(commands)
-    if (archives) await orders.archiveNow()
-  }
-  const largest = String(Number.MAX_SAFE_INTEGER)
-  const refused = [
-    orders.place(placement('new', { data: 'IOC' })),
-    orders.place(placement('new', { user: 'u'.repeat(33) })),
-    orders.place(placement('new', { quantity: largest })),
-    orders.place(placement('new', { instrument: 'NEG', price: '-1' })),
-    orders.place(placement('new', { instrument: 'ETH', price: v1.depth.ETH.bids[0].price, quantity: largest })),
-    orders.trade({ instrument: 'BTC', tradeId: 't', buyId: 1, sellId: 2, price: '1', quantity: '1' }),
-    orders.execute([placement('new')], { atomic: true }),
-    orders.halt('BTC'),
-    orders.snapshot({ instrument: 'BTC' }),
-  ]
-  await Promise.all(refused.map((call) => assert.rejects(call, { code: 'orders.upgrade_pending' })))
-  await clock.advanceAwaiting(12_000)
-
-  const { store: released } = await openFixture(t, v1)
-  for (const keyspace of [keyspaces.events, keyspaces.outbox, keyspaces.receipts])
-    assert.deepEqual(valuesOf(store, keyspace), valuesOf(released, keyspace))
-  for (const keyspace of [keyspaces.checkpoints, keyspaces.index, keyspaces.settings])
-    assert.equal(store.owner.count(keyspace), 0)
-  // Compare only the key, number, format, scales, name, and the counters up to `archived`.
-  const recordsOf = (from: Store) => valuesOf(from, keyspaces.instruments).map((hex) => hex.slice(0, 2 * (4 + 72)))
-  assert.deepEqual(recordsOf(store), recordsOf(released))
-  await released.close()
-  await assertWhole(orders, v1, 5)
-
-  host.router.clusterVersion = 2
-  await clock.advanceAwaiting(12_000)
-  assert.ok(store.owner.count(keyspaces.checkpoints) > 0 && store.owner.count(keyspaces.index) > 0)
-  await assertWhole(orders, v1, 7)
-  await assertHistory(orders, v1)
-  assert.equal((await orders.place(placement('new', { data: 'IOC' }))).duplicate, false)
-  host.stop()
-  await store.close()
-})
-
-test('the largest chunk of version 1 is archived, whatever receipts come before it', async () => {
-  for (const earlier of [51, 68]) {
-    const clock = new SimulatedClock()
-    const store = await openStore('/data', { clock, disk: new MemoryDisk() })
-    const options = { instruments, archive: memoryArchive(), clock }
-    const host = hostStore(store, clock, assert.ifError)
-    host.router.clusterVersion = 1
-    host.register(ordersService(options))
-    const old = new Orders(host.router)
-    const placements = Array.from({ length: earlier + 400 }, (_, index) =>
-      placement(String(index).padStart(36, '0'), { user: 'u'.repeat(32) }),
-    )
-    await old.execute(placements)
-    await old.execute(placements.slice(0, earlier).map((one) => ({ ...one, type: 'cancel' })))
-    await old.archiveNow()
-    await old.execute(placements.slice(earlier).map((one) => ({ ...one, type: 'fill' })))
-    host.stop()
-
-    // Format 1 stores these 400 events as one chunk.
-    const [first, second] = Array.from(store.owner.range(keyspaces.outbox, {}), (record) => ({
-      key: [instrumentInKey(record), numberInKey(record)] as const,
-      value: copyValue(record),
-    }))
-    const chunk = Buffer.concat([first.value, second.value.subarray(4)])
-    chunk.writeUInt32LE(400)
-    const batch = new WriteBatch()
-    deleteValue(batch, keyspaces.outbox, first.key)
-    putValue(batch, keyspaces.outbox, second.key, chunk)
-    store.owner.write(batch.changes())
-    await store.flush()
-
-    const orders = await openOrders(store, options)
-    await orders.archiveNow()
-    assert.equal(store.owner.count(keyspaces.outbox), 0)
-    assert.ok((await orders.execute(placements)).every((result) => result.error === undefined && result.duplicate))
     await orders.close()
     await store.close()
   }

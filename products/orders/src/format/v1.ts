@@ -1,55 +1,25 @@
-/**
- * Converts records between storage format version 1 and the current format. Spec: docs/formats/orders-v1.md
- *
- * Version 1 values are converted whenever they are read. They are written only while the cluster may still have a node
- * of cluster version 1, and `assertFitsV1` then rejects data that they cannot hold. Amounts in version 1 always use the
- * instrument's original scales (`firstScales`).
- */
-
-import { type Amount, rescale } from '../commands/amounts.ts'
-import { ordersErrors } from '../errors.ts'
 import { eventTypes, type OrderState, type Side, sides, states } from '../types.ts'
 import {
   beginEvent,
   endEvent,
-  endOf,
   firstEvent,
-  hasAmounts,
-  isBatchMarker,
   isCurrentChunk,
-  orderOf,
-  sequenceOf,
   shortHeaderBytes,
-  takenOf,
-  typeOf,
   writeBatchMarker,
   writeChunkHeader,
   writeReceipt,
 } from './chunks.ts'
 import {
   Amounts,
-  clientOrderIdBytesOf,
-  clientOrderIdStartOf,
-  dataBytesOf,
-  expiryOf,
-  idOf,
   offsets,
-  priceScaleOf,
-  quantityScaleOf,
-  readAmounts,
-  readPlacedAmounts,
   recordBytesMax,
   type Scales,
   setId,
   setState,
-  sideOf,
-  stateOf,
-  userBytesOf,
-  versionOf,
   writeAmounts,
   writeIdentity,
 } from './record.ts'
-import { copyWords, getU48, keyspaces, mix, numberInKey, type Stored, setU48, viewOf } from './schema.ts'
+import { getU48, keyspaces, mix, numberInKey, type Stored, setU48, viewOf } from './schema.ts'
 
 const v1 = {
   instrument: 0,
@@ -68,13 +38,11 @@ const v1 = {
   clientOrderId: 92,
   end: 128,
 } as const
-const userBytesMax = v1.clientOrderId - v1.user
 const receiptHeaderBytes = 15
 const word = 2 ** 32
 
 /** The fields of an instrument that the conversions need. */
 interface Origin {
-  readonly number: number
   readonly firstScales: Scales
 }
 
@@ -87,8 +55,6 @@ const scratch = new DataView(new ArrayBuffer(2 * recordBytesMax))
 export function fingerprintOf(side: Side, price: number, quantity: number, expiresAt: number): number {
   return [price, price / word, quantity, quantity / word, expiresAt].reduce(mix, sides.indexOf(side) + 1) >>> 16
 }
-
-// ---- reading
 
 /**
  * Returns a stored chunk of events in the current format, converting it if necessary. The view is valid as long as the
@@ -183,97 +149,3 @@ function loadText(text: typeof user, source: DataView, start: number, end: numbe
 }
 
 const getU53 = (view: DataView, at: number): number => view.getUint32(at, true) + view.getUint32(at + 4, true) * word
-
-// ---- writing
-
-export const needsUpgrade = (what: string, version = 2): Error => ordersErrors.upgrade_pending({ what, version })
-
-/**
- * Throws `orders.upgrade_pending` if format version 1 cannot hold the event. `levelTotal` is the total quantity that
- * the order's price level would have afterwards, at the event's scale.
- */
-export function assertFitsV1(view: DataView, event: number, levelTotal: Amount, { firstScales }: Origin): void {
-  const order = orderOf(view, event)
-  if (dataBytesOf(view, order) > 0) throw needsUpgrade('the field data')
-  if (userBytesOf(view, order) > userBytesMax) throw needsUpgrade(`a user of more than ${userBytesMax} bytes`)
-  const { price, unfilled, filled } = readAmounts(view, order, firstScales, amounts)
-  const total = rescale(levelTotal, quantityScaleOf(view, order), firstScales.quantityScale)
-  const all = [price, unfilled, filled, total, ...(hasAmounts(view, event) ? takenAt(view, event, firstScales) : [])]
-  if (
-    all.every((amount) => typeof amount === 'number' && amount >= 0) &&
-    Number.isSafeInteger(Number(unfilled) + Number(filled))
-  )
-    return
-  throw needsUpgrade('an amount that is negative, finer than before or above 2^53 - 1 units')
-}
-
-function takenAt(view: DataView, event: number, { priceScale, quantityScale }: Scales): (Amount | undefined)[] {
-  const order = orderOf(view, event)
-  return [
-    rescale(takenOf(view, event, 'price'), priceScaleOf(view, order), priceScale),
-    rescale(takenOf(view, event, 'quantity'), quantityScaleOf(view, order), quantityScale),
-  ]
-}
-
-/** Encodes a chunk of version 1. The events must have passed `assertFitsV1`. */
-export function eventsAsV1(source: DataView, events: readonly number[], { number, firstScales }: Origin): Uint8Array {
-  const view = new DataView(new ArrayBuffer(4 + events.length * (20 + v1.end)))
-  view.setUint32(0, events.length, true)
-  let end = 4
-  for (const event of events) {
-    const start = end
-    const order = orderOf(source, event)
-    const taken = hasAmounts(source, event) ? takenAt(source, event, firstScales) : []
-    const at = start + 4 + 8 * taken.length
-    for (const [index, amount] of taken.entries()) view.setBigUint64(start + 4 + 8 * index, BigInt(amount!), true)
-    readAmounts(source, order, firstScales, amounts)
-    view.setUint32(at + v1.instrument, number, true)
-    view.setUint32(at + v1.version, versionOf(source, order), true)
-    for (const name of ['price', 'unfilled', 'filled'] as const)
-      view.setBigUint64(at + v1[name], BigInt(amounts[name]), true)
-    for (const name of ['id', 'createdAt', 'updatedAt', 'expiresAt'] as const)
-      setU48(view, at + v1[name], getU48(source, order + offsets[name]))
-    view.setUint16(at + v1.fingerprint, storedFingerprint(source, order, firstScales), true)
-    view.setUint8(at + v1.side, sides.indexOf(sideOf(source, order)))
-    view.setUint8(at + v1.state, states.indexOf(stateOf(source, order)))
-    const idStart = clientOrderIdStartOf(source, order)
-    copyWords(source, order + offsets.user, idStart, view, at + v1.user)
-    end = copyWords(source, idStart, idStart + clientOrderIdBytesOf(source, order), view, at + v1.clientOrderId)
-    view.setUint8(start, eventTypes.indexOf(typeOf(source, event)) + 1)
-    view.setUint8(start + 1, at - start)
-    view.setUint16(start + 2, end - start, true)
-  }
-  return new Uint8Array(view.buffer, 0, end)
-}
-
-/** Encodes the stubs of archived orders (receipts) from one archive batch as a value in format version 1. */
-export function receiptsAsV1(chunk: DataView, { firstScales }: Origin): Uint8Array {
-  const view = new DataView(new ArrayBuffer(chunk.byteLength))
-  let end = 6
-  const copyText = (start: number, bytes: number): void => {
-    for (let i = 0; i < bytes; i++) view.setUint8(end++, chunk.getUint8(start + i))
-  }
-  for (let event = firstEvent; event < chunk.byteLength; event = endOf(chunk, event)) {
-    if (isBatchMarker(chunk, event)) {
-      setU48(view, 0, sequenceOf(chunk, event))
-      continue
-    }
-    const order = orderOf(chunk, event)
-    setU48(view, end, idOf(chunk, order))
-    view.setUint32(end + 6, versionOf(chunk, order), true)
-    view.setUint16(end + 10, storedFingerprint(chunk, order, firstScales), true)
-    view.setUint8(end + 12, states.indexOf(stateOf(chunk, order)))
-    view.setUint8(end + 13, userBytesOf(chunk, order))
-    view.setUint8(end + 14, clientOrderIdBytesOf(chunk, order))
-    end += receiptHeaderBytes
-    copyText(order + offsets.user, userBytesOf(chunk, order))
-    copyText(clientOrderIdStartOf(chunk, order), clientOrderIdBytesOf(chunk, order))
-  }
-  return new Uint8Array(view.buffer, 0, end)
-}
-
-export function storedFingerprint(view: DataView, at: number, scales: Scales): number {
-  const { placedPrice, placedQuantity } = readPlacedAmounts(view, at, scales, amounts)
-  if (placedQuantity === 0) return Number(placedPrice)
-  return fingerprintOf(sideOf(view, at), Number(placedPrice), Number(placedQuantity), expiryOf(view, at))
-}

@@ -100,7 +100,7 @@ export class IndexWriter {
   backfill(): number {
     const book = this.#book
     const { index, number, seed, open } = this.#instrument
-    if (index.listsExecutions || !book.writesV3()) return 0
+    if (index.listsExecutions) return 0
     const { manifest } = index
     const after = manifest.executionsIndexed ?? 0
     // The entries take memory that a miss would not give back.
@@ -140,7 +140,7 @@ export class IndexWriter {
 
   #advancedTo(indexed: number): IndexManifest {
     const { manifest, listsExecutions } = this.#instrument.index
-    return { ...manifest, indexed, ...(listsExecutions && this.#book.writesV3() && { executionsIndexed: indexed }) }
+    return { ...manifest, indexed, ...(listsExecutions && { executionsIndexed: indexed }) }
   }
 
   /**

@@ -23,12 +23,11 @@ async function eventsAfter(orders: Orders, after: number): Promise<OrderEvent[]>
 }
 
 for (const share of [0, 0.3]) {
-  test(`small chunks are joined from cluster version 5 on, with a share of ${share} of reads from disk`, async (t) => {
+  test(`small chunks are joined, with a share of ${share} of reads from disk`, async (t) => {
     const clock = new SimulatedClock()
     const store = await openStore('/data', { clock, disk: new MemoryDisk(), misses: { seed: 1, share } })
     const host = hostStore(store, clock, assert.ifError)
     t.after(() => Promise.all([host.stop(), store.close()]))
-    host.router.clusterVersion = 4
     host.register(ordersService({ instruments, archive: memoryArchive(), archiveIntervalMs: 500 }))
     const orders = new Orders(host.router)
     async function pass(): Promise<void> {
@@ -42,12 +41,9 @@ for (const share of [0, 0.3]) {
       ids.push((await orders.place(placement(`${index}`, { instrument, data: 'x'.repeat(1 + (index % 128)) }))).id)
       if (ids.length > 5) await orders.cancel({ instrument, id: ids.shift()! })
     }
-    await pass()
     const before = await eventsAfter(orders, 0)
     assert.equal(store.owner.count(keyspaces.events), 2 * count - 5)
     const follower = new Book(store.owner, new Map())
-
-    host.router.clusterVersion = 5
     await pass()
     assert.ok(store.owner.count(keyspaces.events) < 700, 'only the last checkpoint and a part of a chunk are left')
     for (const after of [0, 123, 1500]) assert.deepEqual(await eventsAfter(orders, after), before.slice(after))
@@ -69,7 +65,7 @@ test('passing over large chunks costs their size, so that a batch of commands wa
     await orders.execute(placements)
   }
   await orders.close()
-  const book = Object.assign(new Book(store.owner, new Map()), { joinsEvents: () => true })
+  const book = new Book(store.owner, new Map())
   const loaded = book.instruments.loaded(instrument)
   const joiner = new EventJoiner(book, loaded)
   Object.assign(loaded.counters, { archived: 2000, checkpointed: 2000 })

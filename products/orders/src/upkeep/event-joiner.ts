@@ -34,7 +34,7 @@ export class EventJoiner {
     const { owner, batch } = this.#book
     const { number, counters } = this.#instrument
     const after = Math.max(this.#passed, counters.trimmed)
-    if (this.#limit - after < chunkEventsMax || !this.#book.joinsEvents()) return 0
+    if (this.#limit - after < chunkEventsMax) return 0
     const range = { gt: keyOf(number, after), lte: keyOf(number, this.#limit), limit: chunkEventsMax }
     const ends: number[] = []
     const bytes = this.#book.write(() => {

@@ -41,7 +41,7 @@ export class Pruner {
     const { owner } = this.#book
     const { number, counters, index } = this.#instrument
     const after = Math.max(this.#passed, index.manifest.pruned ?? 0)
-    if (after >= counters.archived || owner.now() < this.#dueAtMs || !this.#book.writesV3()) return 0
+    if (after >= counters.archived || owner.now() < this.#dueAtMs) return 0
     const range = owner.range(keyspaces.receipts, { ...keysFrom(number, after + 1), limit: 1 })
     const [chunk] = Array.from(range, (record) => ({
       last: numberInKey(record),

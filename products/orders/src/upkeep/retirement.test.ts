@@ -57,7 +57,12 @@ async function open(t: TestContext, options: Partial<OrdersOptions> = {}, storeO
 /** Places an order, half fills it, cancels it and repeats the placement. Returns its id. */
 async function finish(orders: Orders, instrument: string, clientOrderId: string, user = 'ann') {
   const order = placement(clientOrderId, { instrument, user })
-  const commands = [order, { ...order, type: 'fill', quantity: '1' }, { ...order, type: 'cancel' }, order] as Command[]
+  const commands = [
+    order,
+    { ...order, type: 'fill', version: 1, quantity: '1' },
+    { ...order, type: 'cancel' },
+    order,
+  ] as Command[]
   const repeated = (await orders.execute(commands, { atomic: true }))[3]!
   assert.ok(repeated.error === undefined && repeated.duplicate)
   return repeated.id
@@ -87,13 +92,10 @@ for (const [name, options, storeOptions] of variants) {
   test(`every query gives the same result before, during and after the retirement, ${name}`, async (t) => {
     const venue = await open(t, options, storeOptions)
     const names = ['{X}A', '{X}B', 'a-name-of-thirty-two-characters!', 'LIVE']
-    // The first receipts have no time.
     for (let index = 0; index < 24; index++) {
-      venue.host.router.clusterVersion = index < 12 ? 2 : 3
       await finish(venue.orders, names[index % 4]!, `${index}`, index % 5 === 4 ? 'bob' : 'ann')
       await venue.pass(100 * (index % 3))
     }
-    await assert.rejects(venue.orders.retire('{X}A'), { code: 'orders.upgrade_pending', message: /version 4/ })
     venue.restart()
     await venue.orders.place(placement('resting', { instrument: 'LIVE' }))
     await assert.rejects(venue.orders.retire('LIVE'), { code: 'orders.has_open_orders' })
@@ -140,26 +142,27 @@ for (const isRetired of [true, false]) {
   })
 }
 
-test('a purge leaves only the floor and the format marker, and a name that is used again gets new ids', async (t) => {
+test('a purge leaves only the names, the floor and the format marker, and a name that is used again gets new ids', async (t) => {
   const venue = await open(t, { receiptsKeptMs: 3000 })
   const ids = []
   for (let round = 0; round < 3; round++) {
+    await venue.orders.configure('A', instruments['*'])
     ids.push(await finish(venue.orders, 'A', '0'))
     for (let user = 1; user < 300; user++) await finish(venue.orders, 'A', '0', `user ${user}`)
     assert.equal((await venue.orders.history({ instrument: 'A', after: 0 })).events.length, 900)
     await venue.orders.retire('A')
-    await venue.orders.retire('NEVER-USED')
+    if (round === 0) await venue.orders.retire('NEVER-USED')
     await venue.pass(2500)
     assert.equal((await venue.orders.listFinished({ user: 'ann' })).orders.length, 1)
     await venue.pass(2500)
-    assert.equal(keyCount(venue.store), 2)
+    assert.equal(keyCount(venue.store), 4)
     if (round === 1) venue.restart()
   }
   assert.deepEqual(ids, [1, 901, 1801])
 })
 
-test('the rule * does not reopen an instrument whose name is kept, but rules of its own do', async (t) => {
-  const venue = await open(t, { receiptsKeptMs: 1000, keepsRetiredNames: true })
+test('the rule * does not reopen an instrument that was purged, but rules of its own do', async (t) => {
+  const venue = await open(t, { receiptsKeptMs: 1000 })
   await finish(venue.orders, 'SIXSIX', '0')
   await venue.orders.retire('SIXSIX')
   await venue.pass(5000)
@@ -196,7 +199,8 @@ test('retired instruments follow a split and a failover, and followers read them
     while (cluster.leaderOf(1) === undefined) await clock.sleep(100)
     await assertUnchanged()
     await clock.sleep(40_000)
-    for (const id of [0, 1]) assert.equal(keyCount(cluster.leaderOf(id)!.running!.host.shard(id)!.store), 1)
+    const [left, right] = [0, 1].map((id) => keyCount(cluster.leaderOf(id)!.running!.host.shard(id)!.store))
+    assert.equal(left + right, 2 + names.length)
     cluster.leaderOf(1)!.crash()
     await clock.sleep(5000)
     cluster.heal()

@@ -127,13 +127,11 @@ export class Eviction {
 export class Purge {
   readonly #book: Book
   readonly #keptMs: number
-  readonly #keepsNames: boolean
   #spans: SpanScan | undefined
 
-  constructor(book: Book, keptMs: number, keepsNames = false) {
+  constructor(book: Book, keptMs: number) {
     this.#book = book
     this.#keptMs = keptMs
-    this.#keepsNames = keepsNames
   }
 
   /** Returns the cost in bytes, or 0 if there is nothing to do. */
@@ -168,7 +166,8 @@ export class Purge {
       for (const keyspace of slotKeyspaces)
         if (owner.count(keyspace, keys) > 0) deleteRange(batch, keyspace, [number], [number + 1])
       deleteValue(batch, keyspaces.retired, retiredKey(name))
-      if (this.#keepsNames) putValue(batch, keyspaces.retired, purgedKey(name), new Uint8Array(0))
+      // The name stays, so that the rule `*` never opens the instrument again.
+      putValue(batch, keyspaces.retired, purgedKey(name), new Uint8Array(0))
       deleteValue(batch, keyspaces.retiredIndex, queueKey(instrument))
       putValue(batch, keyspaces.retiredIndex, [retiredKinds.sequenceFloor], json(floor))
     })

@@ -52,7 +52,6 @@ interface Job {
 export interface Retention {
   readonly eventsKept: number
   readonly receiptsKeptMs: number | undefined
-  readonly keepsRetiredNames?: boolean | undefined
 }
 
 export class Upkeep {
@@ -82,10 +81,7 @@ export class Upkeep {
     this.#slices = new UpkeepJob(shard.clock, { share: () => share, keepsAlive: false })
     this.#retention = retention
     this.#mayEvict = mayEvict
-    const purge =
-      retention.receiptsKeptMs === undefined
-        ? undefined
-        : new Purge(book, retention.receiptsKeptMs, retention.keepsRetiredNames)
+    const purge = retention.receiptsKeptMs === undefined ? undefined : new Purge(book, retention.receiptsKeptMs)
     this.#purge = purge && { step: () => purge.step(), retryAtMs: 0 }
     for (const instrument of book.instruments.stored()) this.noteChange(instrument)
   }
@@ -130,9 +126,9 @@ export class Upkeep {
     for (const instrument of this.#queue) {
       if (this.#creditBytes <= 0) return
       this.#queue.delete(instrument)
-      // Nothing announces the end of an upgrade, or that the archive has finished with an instrument.
-      this.#wakeAtMs.set(instrument, book.writesV3() && !instrument.isRetired ? this.#nowMs + idleReviewMs : 0)
-      if (book.writesV1(instrument) || book.instruments.unloaded.has(instrument)) continue
+      // Nothing announces that the archive has finished with an instrument.
+      this.#wakeAtMs.set(instrument, instrument.isRetired ? 0 : this.#nowMs + idleReviewMs)
+      if (book.instruments.unloaded.has(instrument)) continue
       for (const job of this.#jobs.get(instrument) ?? this.#createJobs(instrument)) {
         if (this.#nowMs < job.retryAtMs) this.#wake(instrument, job.retryAtMs)
         else if (book.owner.mayMiss) runInBackground(this.#shard, job, () => this.#run(instrument, job))

@@ -1,6 +1,6 @@
 /** The HTTP routes that change orders. */
 
-import { type ApiRequest, fields, httpErrors, type Route, route } from '@orbitkv/http'
+import { fields, type Route, route } from '@orbitkv/http'
 import { limits } from '@orbitkv/orders'
 import * as v from 'valibot'
 import {
@@ -53,7 +53,6 @@ export function commandRoutes(sessionOf: SessionOf): Route[] {
       reply: v.object({ results: v.array(v.union([ack, rejection])) }),
       async handle(request) {
         const { commands, atomic } = request.body
-        assertRepeatable(request, commands)
         return { json: { results: await sessionOf(request).execute(commands, { atomic }) } }
       },
     }),
@@ -88,27 +87,9 @@ export function commandRoutes(sessionOf: SessionOf): Route[] {
         reply: ack,
         async handle(request) {
           const input = { ...request.body, type, instrument: instrumentOf(request), id: idOf(request) }
-          assertRepeatable(request, [input])
           return { json: await sessionOf(request).submit(input) }
         },
       }),
     ),
   ]
-}
-
-/** Orders do not record idempotency keys, so a caller who relies on one must not have a fill applied twice. */
-function assertRepeatable(
-  { headers }: ApiRequest,
-  commands: readonly { type: unknown; version?: unknown; reportId?: unknown }[],
-): void {
-  if (headers['idempotency-key'] === undefined) return
-  if (
-    commands.some(
-      ({ type, version, reportId }) => (type === 'fill' || type === 'reduce') && (version ?? reportId) === undefined,
-    )
-  ) {
-    throw httpErrors.bad_request({
-      problem: "Idempotency-Key does not cover fill and reduce; send the order's version, or a reportId",
-    })
-  }
 }

@@ -59,27 +59,3 @@ test('clearing a keyspace reads no entry once the earlier ones are swept, also w
     assert.equal(cache.stats().entries, 1)
   }
 })
-
-test('the methods keep their released names', () => {
-  const totals = { hits: 0, misses: 0, evictions: 0, refusals: 0 }
-  const options = { policy: 'none', keys: 'all', keyspaces: [0], randomUint32: () => 1, now: 0, totals } as const
-  const cache = new Cache({ ...options, bytesMax: 2 * cachedBytes(1, 0) })
-  const [a, b, c] = ['a', 'b', 'c'].map((name) => putChange(0, encodeText(name), nothing))
-  cache.noteWritten([a])
-  assert.equal(cache.hasRoomFor([c]), true)
-  const stored = {
-    bytes: b.key,
-    keyStart: 0,
-    keyBytes: 1,
-    valueStart: 1,
-    valueBytes: 0,
-    tag: 0,
-    lease: 0,
-    expiresAt: 0,
-  }
-  cache.noteStored(0, stored as RecordView)
-  assert.throws(() => cache.assertRoomFor([c]), { code: 'store.cache_full' })
-  cache.noteRead(0, a.key, 0, 1, true)
-  cache.noteEviction()
-  assert.deepEqual(totals, { hits: 1, misses: 0, evictions: 1, refusals: 1 })
-})

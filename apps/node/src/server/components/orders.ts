@@ -30,10 +30,6 @@ export async function start(worker: WorkerContext): Promise<Component> {
     const setting = `archive.parquet in ${config.get('orders.file')}`
     for (const error of unwritableSetting(setting, file.parquet)) logger.log('error', 'a directory is unusable', error)
   }
-  if (worker.index === 0 && '*' in file.instruments && file.receiptsKeptMs !== undefined && !file.keepsRetiredNames) {
-    const remedy = `add \`keeps_retired_names = true\` to the top of ${config.get('orders.file')}`
-    logger.log('warn', `the rule "*" reopens a retired instrument once receipts_kept has passed; ${remedy}`)
-  }
   const archive = await openArchive(file, config)
   worker.onStop(() => archive?.close(), 'last')
   const definition = ordersService({ ...file, archive }, config.get('store.value_bytes_max'))
