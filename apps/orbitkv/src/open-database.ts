@@ -155,9 +155,7 @@ async function databaseOn(handle: Store | Client, close: () => Promise<void>): P
     if (isWanted) return handle
     throw openErrors.other_handle({ wanted, found: isEmbedded ? 'store' : 'client' })
   }
-  const database = isEmbedded
-    ? new EmbeddedDatabase(handle, realClock, close)
-    : databaseOf(handle, close)
+  const database = isEmbedded ? new EmbeddedDatabase(handle, realClock, close) : databaseOf(handle, close)
   return Object.defineProperties(database, {
     isEmbedded: { value: isEmbedded, enumerable: true },
     store: { get: () => handleIf(isEmbedded, 'store') },

@@ -169,7 +169,13 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
     const expected = 'a directory (begin its name with ./, or give openDatabase the URL of a server with http://)'
     throw storeErrors.bad_argument({ name: 'path', expected, found: JSON.stringify(path) })
   }
-  for (const [name, flag] of Object.entries({ readOnly, replica, syncOnLoop, deferUnsyncedWrites })) {
+  for (const [name, flag] of Object.entries({
+    createIfMissing: createIfMissing ?? true,
+    readOnly,
+    replica,
+    syncOnLoop,
+    deferUnsyncedWrites,
+  })) {
     if (typeof flag !== 'boolean')
       throw storeErrors.bad_argument({ name, expected: 'true or false', found: String(flag) })
   }

@@ -53,7 +53,7 @@ export function checkChoice(name: string, value: unknown, choices: readonly unkn
 export function checkOptions(options: CallOptions): void {
   if (typeof options !== 'object' || options === null)
     throw clientErrors.bad_argument({ name: 'options', expected: 'an object' })
-  if (options.signal != null && typeof options.signal.throwIfAborted !== 'function')
+  if (options.signal !== undefined && typeof options.signal?.throwIfAborted !== 'function')
     throw clientErrors.bad_argument({ name: 'signal', expected: 'an AbortSignal' })
 }
 

@@ -26,9 +26,9 @@ export class RemoteWriter extends RemoteReader {
 
 /** Checks the options, and returns the revision that they require. */
 export function checkPut(options: PutOptions, call: 'put' | 'a typed put' = 'put'): number | undefined {
+  checkNames(options, call)
   const { ifAbsent = false, ifRevision = ifAbsent ? 0 : undefined } = options
   if (ifAbsent && ifRevision !== 0) throw clientErrors.bad_argument({ name: 'ifRevision', expected: '0 with ifAbsent' })
-  checkNames(options, call)
   checkExpiry(options)
   checkInteger('ifRevision', ifRevision, 0)
   return ifRevision

@@ -32,14 +32,11 @@ export function checkKnownOptions(options: unknown, known: readonly string[], ca
 }
 
 /**
- * Refuses an option that `call` does not have, and a prefix, a bound or a condition that is undefined. It also refuses an
- * object that only seems to have no options, such as a Map or a promise that was not awaited.
+ * Refuses an option that `call` does not have, and a prefix, a bound or a condition that is undefined.
  */
 export function checkOptionNames(options: unknown, known: readonly string[], call: string): void {
   if (typeof options !== 'object' || options === null) return
-  if (options.constructor !== Object && (Symbol.iterator in options || 'then' in options || isDate(options))) {
-    throw argumentErrors.bad_argument({ name: 'options', expected: 'a plain object', found: options.constructor?.name })
-  }
+  if (options.constructor !== Object) checkPlain(options, 'options')
   for (const name in options) {
     const value: unknown = options[name as keyof object]
     if (!known.includes(name)) throw argumentErrors.unknown_option({ call, name, takes: known.join(', ') || 'none' })
@@ -50,6 +47,12 @@ export function checkOptionNames(options: unknown, known: readonly string[], cal
       throw argumentErrors.bad_argument({ name, expected: 'true or false', found: found(value) })
     }
   }
+}
+
+/** Refuses an object that only seems to have no members, such as a Map or a promise that was not awaited. */
+export function checkPlain(given: object, name: string): void {
+  if (!(Symbol.iterator in given || typeof Object(given).then === 'function' || isDate(given))) return
+  throw argumentErrors.bad_argument({ name, expected: 'a plain object', found: given.constructor?.name })
 }
 
 export function checkFunction(given: unknown, name: string): void {

@@ -7,7 +7,14 @@ import { messageOf } from '@orbitkv/base'
 import { type Codec, encodeExactly, structured, utf8 } from '@orbitkv/codecs'
 import { argumentErrors } from '../argument-errors.ts'
 import type { Sealed } from '../database/types.ts'
-import { checkFunction, checkKnownOptions, checkOptionNames, checkOptions, optionNames } from '../options.ts'
+import {
+  checkFunction,
+  checkKnownOptions,
+  checkOptionNames,
+  checkOptions,
+  checkPlain,
+  optionNames,
+} from '../options.ts'
 import type { StandardSchema, TypedRange } from './codec-types.ts'
 import type { KeyspaceDefinition, KeyspaceWatchOptions } from './database-types.ts'
 import { nameCharsMax } from './limits.ts'
@@ -39,7 +46,10 @@ interface UncheckedOptions {
 export function checkKeyspace(name: string, options: UncheckedOptions): void {
   const { key, value, schema, indexes } = options
   if (schema !== undefined) checkFunction(schema?.['~standard']?.validate, "schema['~standard'].validate")
-  if (indexes !== undefined) checkOptions(indexes, 'indexes')
+  if (indexes !== undefined) {
+    checkOptions(indexes, 'indexes')
+    checkPlain(indexes as object, 'indexes')
+  }
   if (typeof name !== 'string' || name === '' || name.length > nameCharsMax) {
     const expected = `a string of 1 to ${nameCharsMax} characters`
     throw argumentErrors.bad_argument({ name: "a keyspace's name", expected, found: shown(name) })
@@ -137,7 +147,7 @@ export function encodedWatch<Key>(
   { key, prefix, range }: Pick<KeyspaceWatchOptions<Key>, 'key' | 'prefix' | 'range'>,
   toBytes: (encoded: Uint8Array | string, name: string) => Uint8Array,
 ): { key?: Uint8Array | string; range?: EncodedBounds } {
-  checkOptionNames(range, optionNames.bounds, 'the range of a watch')
+  if (range !== undefined) checkKnownOptions(range, optionNames.bounds, 'the range of a watch')
   const bounds = encodedBounds(codec, { ...range, ...(prefix !== undefined && { prefix }) }, toBytes)
   return {
     ...((prefix ?? range) !== undefined && { range: bounds }),

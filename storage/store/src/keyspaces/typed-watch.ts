@@ -38,7 +38,7 @@ export class TypedWatch<Key, Value> implements KeyspaceWatch<Key, Value> {
     this.#reading = reading
     this.#options = {
       ...encodedWatch(reading.codecs.key, options, toOwnBytes),
-      ...(signal && { signal }),
+      ...(signal !== undefined && { signal }),
     }
     this.#watch = this.#open(from === undefined ? {} : { from: Number(from) })
     this.#absentUntil = this.#watch.resumeFrom
