@@ -15,7 +15,7 @@ import { Book, instrument, numberIn, transfers } from './book.ts'
 
 const path = `/v1/instruments/${instrument}`
 const positionKey = '{ledger}position'
-const client = await connect(process.argv.slice(2), { strict: true })
+const client = await connect(process.argv.slice(2))
 const { api } = client
 
 function eventsAfter(after: number): Watch<OrderEvent> {

@@ -29,12 +29,10 @@ function settle(tx: Transaction, changes: readonly OrderChange[]): void {
 }
 
 const place = process.argv[2]
-const store = place?.includes('://')
-  ? undefined
-  : await open(place ?? 'exchange', { strict: true, ...(!place && { backend: 'memory' }) })
+const store = place?.includes('://') ? undefined : await open(place ?? 'exchange', place ? {} : { backend: 'memory' })
 const orders = await (store
   ? openOrders(store, { instruments: { [instrument]: rules }, settle })
-  : connectOrders(place!, { strict: true }))
+  : connectOrders(place!))
 const book = await Book.load((cursor) => orders.snapshot({ instrument, cursor }))
 
 async function matchAll(): Promise<void> {

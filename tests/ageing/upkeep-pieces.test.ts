@@ -77,7 +77,10 @@ async function deferCheckpoint(t: TestContext) {
   const first = store.owner.revision
   for (let batch = 0; batch < 3; batch++)
     await orders.execute(
-      Array.from({ length: 300 }, (_, n) => ({ type: 'reduce', instrument: 'X', id, quantity: '1', version: 300 * batch + n + 1 }) as const),
+      Array.from(
+        { length: 300 },
+        (_, n) => ({ type: 'reduce', instrument: 'X', id, quantity: '1', version: 300 * batch + n + 1 }) as const,
+      ),
     )
   assert.equal(store.owner.revision, first + 3)
   return { store, clock, host, first }

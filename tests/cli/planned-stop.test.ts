@@ -64,7 +64,8 @@ for (const workers of [1, 2]) {
     )
     async function fill() {
       const stream = orders.stream(ordersMethods.executeStream)
-      const sendFill = () => stream.send({ commands: [{ ...order, type: 'fill', id, quantity: '1', reportId: crypto.randomUUID() }] })
+      const sendFill = () =>
+        stream.send({ commands: [{ ...order, type: 'fill', id, quantity: '1', reportId: crypto.randomUUID() }] })
       for (let i = 0; i < inFlight; i++) sendFill()
       for await (const _ of stream.responses) {
         answered.fills++

@@ -23,9 +23,12 @@ export const orders: CreateWorkload = async ({ random, clock }) => {
     async write({ router }, clientOrderId, [instrument]) {
       const order = { instrument, user, clientOrderId }
       const place = { type: 'place', ...order, side: 'buy', price: '1', quantity: '1' } as const
-      const [result] = await new Orders(router).execute([place, { type: 'fill', ...order, quantity: '1', version: 1 }], {
-        atomic: true,
-      })
+      const [result] = await new Orders(router).execute(
+        [place, { type: 'fill', ...order, quantity: '1', version: 1 }],
+        {
+          atomic: true,
+        },
+      )
       if (result.error !== undefined) throw new Error(result.error.message)
       return {
         positions: [`order id ${result.id} of ${instrument}`, `order event ${result.sequence} of ${instrument}`],
