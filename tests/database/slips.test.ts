@@ -18,7 +18,7 @@ import {
 } from 'orbitkv'
 import { connect } from 'orbitkv/client'
 import { temporaryFolder } from '../support/files.ts'
-import { places } from './places.ts'
+import { all, places } from './places.ts'
 
 /** Any member of such a value can be called, as in a JavaScript program. */
 type Loose = { readonly [name: string]: Loose } & ((...args: unknown[]) => Loose)
@@ -204,7 +204,7 @@ async function settle(method: string, pending: unknown): Promise<unknown> {
   const pair = ({ key, value }: Options) => [key, value]
   if ('close' in result) return void (await Promise.resolve(result.ready).finally(() => result.close()))
   if ('commit' in result) return void (result.size > 0 && (await result.commit()))
-  if (method === 'range') return (await Array.fromAsync<Options>(result)).map(pair)
+  if (method === 'range') return (await all<Options>(result)).map(pair)
   if (method === 'page') return result.entries.map(pair)
   if ('revision' in result) return pair(result)
   return ['put', 'index', 'keyspace'].includes(method) ? undefined : pending

@@ -28,14 +28,14 @@ const { signal } = new AbortController()
 async function trade(orders: Orders): Promise<void> {
   const random = new Random(1)
   const refs = Array.from({ length: 4200 }, (_, index) => ({ instrument: 'BTC', id: index + 1 }))
-  const ends = [{ type: 'cancel' }, { type: 'expire' }, { type: 'fill', reportId: 'r', quantity: '1' }] as const
+  const ends = [{ type: 'cancel' }, { type: 'expire' }, { type: 'fill', version: 2, quantity: '1' }] as const
   const phases: Command[][] = [
     [
       ...refs.map(({ id }) => placement(`${id}`, { side: random.pick(['buy', 'sell'] as const) })),
       placement('small'),
       { type: 'cancel', instrument: 'BTC', id: 4201 },
     ],
-    refs.map((ref) => ({ type: 'fill', reportId: 'r', ...ref, quantity: '1' })),
+    refs.map((ref) => ({ type: 'fill', version: 1, ...ref, quantity: '1' })),
     refs.map((ref) => ({ ...random.pick(ends), ...ref })),
   ]
   for (const commands of phases) {

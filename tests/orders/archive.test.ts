@@ -256,7 +256,7 @@ test('the Parquet files of version 2 are read, and written the same way', async 
 test('a Parquet file that was removed has no rows, but an empty directory is an outage', async (t) => {
   const { path } = temporaryFolder(t)
   const archive = await parquetArchive(path)
-  const { orders } = await Embedded.open(t, { ...manual, archive })
+  const { orders } = await Embedded.open(t, { ...manual, archive, archiveKeptMs: 1 })
   for (const prefix of ['a', 'b']) {
     await finishOrders(orders, prefix, 1)
     await orders.archiveNow()

@@ -5,6 +5,8 @@ import { test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { MemoryDisk } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
+import { Book } from './book/book.ts'
+import { setSettleMark } from './book/settle-mark.ts'
 import { memoryArchive } from './churn-suite.ts'
 import type { EmbeddedOptions } from './index.ts'
 import { inText, isOpen, Model, names, quantityText, remainingOf, rulesOf, users } from './model-suite.ts'
@@ -28,7 +30,7 @@ for (const seed of seedsFor('orders', { kept: [1], fresh: 1 })) {
     const clock = new SimulatedClock()
     const archive = memoryArchive()
     const instruments = Object.fromEntries(names.map((name) => [name, rulesOf(name)]))
-    const options = { instruments, archive, clock, archiveIntervalMs: 3_600_000, onError: assert.ifError, settle }
+    const options = { instruments, archive, clock, archiveIntervalMs: 3_600_000, archiveKeptMs: 1, onError: assert.ifError, settle }
     // The first half of the rounds settles funds.
     let current: EmbeddedOptions = options
     const embedded = await Embedded.open(t, current, { clock, disk: new MemoryDisk(), misses: { seed, share: 0.05 } })
@@ -50,7 +52,10 @@ for (const seed of seedsFor('orders', { kept: [1], fresh: 1 })) {
       // With so few orders, the index is flushed only after time has passed.
       await clock.advanceAwaiting(random.chance(10) ? 11_000 : random.below(2))
       if (random.chance(15)) await embedded.orders.archiveNow()
-      if (round === 40) await removeArchived(trial(), () => archive.batches.clear())
+      if (round === 40) {
+        await clock.advanceAwaiting(1)
+        await removeArchived(trial(), () => archive.batches.clear())
+      }
       if (round === 70) {
         await embedded.orders.archiveNow()
         await embedded.reopen({ ...current, receiptsKeptMs: 1 })
@@ -58,7 +63,11 @@ for (const seed of seedsFor('orders', { kept: [1], fresh: 1 })) {
         prunedExecutions = model.orders.flatMap((one) => one.executions).length
         model.prune()
       }
-      if (round === 50) current = { ...options, settle: undefined }
+      if (round === 50) {
+        await embedded.orders.close()
+        setSettleMark(new Book(embedded.store.owner, new Map()), false)
+        current = { ...options, settle: undefined }
+      }
       if (random.chance(15) || round === 50 || round === 70) await embedded.reopen(current)
       await compareQueries(trial())
       for (const user of round < 50 ? users : []) {

@@ -303,9 +303,10 @@ test('the golden store of version 6 opens whole', async (t) => {
   const path = temporaryFolder(t)
   cpSync(new URL('../../../fixtures/orders-v6/store', import.meta.url), path, { recursive: true })
   const store = await openStore(path, {})
-  const warning = new Promise<Error>((resolve) => process.once('warning', resolve))
-  const orders = await openOrders(store, { instruments })
-  assert.match((await warning).message, /without their settle function/)
+  const unsettled = await openOrders(store, { instruments })
+  await assert.rejects(unsettled.place(placement('b')), code('settle_missing'))
+  await unsettled.close()
+  const orders = await openOrders(store, { instruments, settle() {} })
   // The first two are receipts, and the third is a late fill.
   const results = await orders.execute([
     { type: 'fill', ...first, quantity: '2', reportId: 'r1' },
