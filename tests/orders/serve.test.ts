@@ -86,7 +86,10 @@ test('a sharded server over HTTP and gRPC', async (t) => {
       page.map((one: typeof order) => one.instrument),
       ['BTC/USD', 'C', 'D'],
     )
-    assert.equal((await http('matcher', `${btc}/orders/1/fill`, { quantity: '1' })).json.state, 'partially_filled')
+    assert.equal(
+      (await http('matcher', `${btc}/orders/1/fill`, { quantity: '1', reportId: 'f' })).json.state,
+      'partially_filled',
+    )
     assert.deepEqual((await http('viewer', `${btc}/depth?levels=5`)).json, {
       sequence: 2,
       bids: [{ price: '100.5', quantity: '1', orders: 1 }],
@@ -122,7 +125,7 @@ test('a sharded server over HTTP and gRPC', async (t) => {
       headers: { authorization: basic('matcher'), 'content-type': 'application/json', 'idempotency-key': 'k' },
       body: '{"quantity":"1"}',
     })
-    assert.match(await repeated.text(), /does not cover fill/)
+    assert.match(await repeated.text(), /reportId or version/)
     assert.deepEqual((await http('bob', 'orders/cancel', { instrument: 'BTC/USD' })).json, { cancelled: 0 })
     const events = await fetch(`${listeners.http.url}/v1/${btc}/events?after=0`, {
       headers: { authorization: basic('bob') },

@@ -19,7 +19,7 @@ export interface OrdersFile {
   readonly operators: ReadonlySet<string>
   readonly eventsKept: number | undefined
   readonly receiptsKeptMs: number | undefined
-  readonly keepsRetiredNames: boolean
+  readonly dropsSettle: boolean
   readonly archiveIntervalMs: number | undefined
   readonly archiveKeptMs: number | undefined
   readonly archiveMergeIntervalMs: number | undefined
@@ -80,10 +80,13 @@ function interpret(document: unknown, path: string): OrdersFile {
     'events_kept',
     'receipts_kept',
     'keeps_retired_names',
+    'drops_settle',
     'archive',
   ])
-  const { operators = ['default'], events_kept: eventsKept, keeps_retired_names: keepsRetiredNames = false } = top
-  if (typeof keepsRetiredNames !== 'boolean') throw new Error('keeps_retired_names must be true or false')
+  const { operators = ['default'], events_kept: eventsKept, drops_settle: dropsSettle = false } = top
+  if (typeof dropsSettle !== 'boolean') throw new Error('drops_settle must be true or false')
+  if ((top.keeps_retired_names ?? true) !== true)
+    throw new Error('remove keeps_retired_names, because retired names are always kept')
   if (!Array.isArray(operators) || operators.some((name) => typeof name !== 'string')) {
     throw new Error('operators must be a list of user names')
   }
@@ -102,7 +105,7 @@ function interpret(document: unknown, path: string): OrdersFile {
     operators: new Set(operators),
     eventsKept: eventsKept as number | undefined,
     receiptsKeptMs,
-    keepsRetiredNames,
+    dropsSettle,
     ...archiveOf(top.archive, path),
   }
 }

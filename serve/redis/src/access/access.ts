@@ -66,6 +66,9 @@ const actorRight: CatalogueEntry = {
 /** A token needs this permission to reach actors past their own hooks: to inspect, query or delete them, or to manage their runs. */
 const inspectRight: CatalogueEntry = { name: 'orbit.inspect', classes: ['admin', 'slow', 'dangerous'], isOpen: false }
 
+/** A token needs this permission to act as an operator of the order store, if its user is one. */
+const operatorRight: CatalogueEntry = { name: 'orbit.operator', classes: ['admin', 'slow', 'dangerous'], isOpen: false }
+
 /** The permission to read the depth of an order book and nothing else. It has the categories of `get`. */
 const depthRight: CatalogueEntry = {
   name: 'orbit.depth',
@@ -91,7 +94,7 @@ export function catalogueOf(commands: Iterable<Command>): Catalogue {
     isOpen: command.flags.includes('no_auth'),
     usesChannels: usesChannels(command),
   }))
-  return new Catalogue([...entries, actorRight, inspectRight, depthRight], absentCommands)
+  return new Catalogue([...entries, actorRight, inspectRight, operatorRight, depthRight], absentCommands)
 }
 
 /** Rate limits do not apply to the commands with which an administrator finds and ends an overload. */
