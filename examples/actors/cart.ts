@@ -12,7 +12,6 @@ const sku = v.pipe(v.string(), v.regex(/^[A-Z0-9-]{1,32}$/))
 
 export const Cart = defineActor({
   name: 'cart',
-  strict: true,
   version: 2,
   state: (): CartState => ({ quantities: {} }),
   migrations: {

@@ -13,7 +13,6 @@ const keyOf = (number: number): string => String(number).padStart(12, '0')
 
 export const Room = defineActor({
   name: 'room',
-  strict: true,
   state: () => ({ members: [] as string[], posts: 0 }),
   methods: {
     join(ctx, user: string): void {

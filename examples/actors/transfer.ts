@@ -22,7 +22,6 @@ const accountId = v.pipe(v.string(), v.regex(/^[\w-]{1,64}$/))
 
 export const Account = defineActor({
   name: 'account',
-  strict: true,
   state: () => ({ balance: 0, isFrozen: false }),
   inputs: { deposit: [cents] },
   methods: {
@@ -49,7 +48,6 @@ export const Account = defineActor({
 
 export const Transfer = defineActor({
   name: 'transfer',
-  strict: true,
   state: (): TransferState => ({ status: 'new', from: '', to: '', amount: 0 }),
   inputs: { start: [accountId, accountId, cents] },
   methods: {

@@ -17,7 +17,7 @@ const linesMax = 50
 
 async function order(ctx: Context, wish: string): Promise<void> {
   try {
-    const offer = await ctx.step('offer', () => ctx.wait(streamOffer(ctx, wish)))
+    const offer = await ctx.step('offer', () => streamOffer(ctx, wish))
     say(ctx, offer, 'asking')
 
     const isApproved = await ctx.waitFor<boolean>('approval', { timeout: approvalMs })
@@ -40,12 +40,9 @@ async function order(ctx: Context, wish: string): Promise<void> {
 
 export const Assistant = defineActor({
   name: 'assistant',
-  strict: true,
   types: {} as Types,
   state: (): Chat => ({ lines: [], status: 'idle' }),
-  errors: 'public',
   internal: ['order'],
-  reentrant: ['order'],
   timeout: 120_000,
   inputs: { ask: [v.pipe(v.string(), v.maxLength(1000))], decide: [v.boolean()] },
   onDeadLetter: (ctx) => say(ctx, 'Something went wrong. We are looking into it.', 'idle'),
@@ -87,7 +84,7 @@ async function streamOffer(ctx: Context, wish: string): Promise<string> {
 
 async function post(ctx: Context, path: string, key: string, body: string): Promise<string> {
   const request = { method: 'POST', headers: { 'idempotency-key': key }, body, signal: ctx.signal }
-  const response = await ctx.wait(fetch(provider + path, request))
+  const response = await fetch(provider + path, request)
   if (response.ok) return response.text()
   throw new (response.status < 500 ? TerminalError : Error)(`${path} answered ${response.status}`)
 }

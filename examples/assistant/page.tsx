@@ -9,9 +9,7 @@ import type { Assistant, Chat } from './assistant.ts'
 declare const CLUSTER: string[] | null
 
 const token = async () => (await fetch('/token', { method: 'POST' })).text()
-const actors = actorsOf(
-  createClient(CLUSTER ?? '/orbit', { strict: true, reconnect: 'always', ...(CLUSTER && { token }) }),
-)
+const actors = actorsOf(createClient(CLUSTER ?? '/orbit', { reconnect: 'always', ...(CLUSTER && { token }) }))
 
 function Conversation({ id }: { id: string }) {
   const [words, setWords] = useState<string[]>([])

@@ -24,7 +24,7 @@ const actors = cluster ? undefined : await openActors('./data', { actors: [Assis
 const handler: ActorHandler | undefined = actors && actorHandler(actors, { types: [Assistant] })
 if (handler) app.all('/orbit/*', (c) => handler.fetch(c.req.raw))
 else {
-  const db = createClient(cluster!, { strict: true })
+  const db = createClient(cluster!)
   app.post('/token', async (c) => c.text(await db.tokens.issue(['~actor:assistant:*', '+orbit.actor', '+orbit.watch'])))
 }
 

@@ -9,7 +9,7 @@ import { type Machine, SimulatedCluster } from '@orbitkv/simulation'
 const Room = defineActor({
   name: 'room',
   state: (): string[] => [],
-  authenticate: ({ credentials }) => credentials,
+  authenticate: ({ credentials = 'nobody' }) => credentials,
   onConnect: (ctx) => ctx.state.push(`+${ctx.caller}`),
   onDisconnect: (ctx) => ctx.state.push(`-${ctx.caller}`),
   methods: {

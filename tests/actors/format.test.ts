@@ -108,7 +108,9 @@ test('the golden store of format 4 opens whole, and its sleeping and its failed 
   await eventually(() => clock.advanceAwaiting(0).then(() => result !== undefined))
   assert.deepEqual([result, outside.charges], [[0, 1, 'charge 1', 'yes'], 0])
   outside.isUp = true
-  assert.equal(await actors.deadLetters.resend((await actors.deadLetters.list()).letters[0]), true)
+  const [failed] = (await runsOf(actors).list({ status: 'failed' })).runs
+  await assert.rejects(actors.runs.retry(failed), { code: 'actors.stale_retry' })
+  assert.equal(await actors.runs.retry(failed, { force: true }), true)
   await eventually(() => clock.advanceAwaiting(0).then(() => outside.charges === 1))
 })
 
@@ -131,7 +133,7 @@ test('the golden store of format 5 opens whole, and its parent run gets the resu
 
 test('the runs of format 5 keep their stored rules', async (t) => {
   const clock = new SimulatedClock(goldenTime + day)
-  const options = { actors: Object.keys(optionsByRules).map((name) => workerOf(name)), store: { clock } }
+  const options = { actors: Object.keys(optionsByRules).map((name) => workerOf(name)), store: { clock }, onError() {} }
   const actors = await openActors(copyOfFixture(t, 'actors-v5-rules'), options)
   t.after(() => actors.close())
   const headers = Array.from(actors.store.owner.range(363, {}), (record) => Buffer.from(copyValue(record)).toString())
@@ -139,7 +141,7 @@ test('the runs of format 5 keep their stored rules', async (t) => {
   const runs = runsOf(actors)
   for (const type of ['strict', 'wait']) await runs.cancel({ type, actor: 'a', id: 'work' })
   // The strict run may not sleep. The default one ignores the cancellation that came during its sleep, and waits again.
-  await eventually(() => clock.advanceAwaiting(0).then(async () => (await runs.count()).cancelled === 1))
+  await eventually(() => clock.advanceAwaiting(0).then(async () => (await runs.count()).failed === 1))
   const lastStep = async () => (await runs.get({ type: 'default', actor: 'a', id: 'work' }))?.steps[2]
   await eventually(() => clock.advanceAwaiting(0).then(async () => (await lastStep())?.status === 'waiting'))
   assert.notEqual(await runs.get({ type: 'wait', actor: 'a', id: 'work' }), undefined)
@@ -154,12 +156,8 @@ test('the queued runs of format 5 keep their order', async (t) => {
   assert.deepEqual((await actors.inspect(Desk, 'a')).state, { served: 'cba' })
 })
 
-test('the queued children and the failed runs of format 5 heed cancellations and report a stale retry', async (t) => {
+test('the queued children and the failed runs of format 5 heed cancellations and refuse a stale retry', async (t) => {
   const clock = new SimulatedClock(goldenTime + day)
-  const reports: string[] = []
-  t.mock.method(process, 'emitWarning', (one: unknown) =>
-    reports.push(`${Object(one).code} ${Object(one).details?.actor}`),
-  )
   const options = { actors: [Till, Cart], store: { clock }, onError() {} }
   const actors = await openActors(copyOfFixture(t, 'actors-v5-cancellations'), options)
   t.after(() => actors.close())
@@ -169,7 +167,8 @@ test('the queued children and the failed runs of format 5 heed cancellations and
   const jobOf = (actor: string) => ({ type: 'cart', actor, id: 'job' })
   bank.isUp = true
   await runs.cancel(jobOf('withdrawn'))
-  for (const actor of ['edited', 'cancelled']) await runs.retry(jobOf(actor))
+  await assert.rejects(runs.retry(jobOf('edited')), { code: 'actors.stale_retry' })
+  for (const actor of ['edited', 'cancelled']) await runs.retry(jobOf(actor), { force: actor === 'edited' })
   await runs.signal({ type: 'till', actor: 'a', id: 'hold' }, 'go')
   const counts = () => clock.advanceAwaiting(0).then(() => runs.count())
   await eventually(() => counts().then(({ running, waiting }) => running + waiting === 0))
@@ -179,8 +178,4 @@ test('the queued children and the failed runs of format 5 heed cancellations and
     ['done', 'cancelled', 'done', 'cancelled'],
   )
   assert.deepEqual((await actors.inspect(Till, 'a')).state, { charged: ['queued'] })
-  assert.deepEqual(
-    reports.filter((report) => report.startsWith('actors.stale_retry')),
-    ['actors.stale_retry cart/edited'],
-  )
 })

@@ -3,7 +3,7 @@
 import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
-import { programTypes, RecordedOutside, type RuleSet } from '@orbitkv/actors/suite'
+import { programTypes, RecordedOutside } from '@orbitkv/actors/suite'
 
 const effectsPerProcess = Number(process.env.EFFECTS_PER_PROCESS)
 const outside = new RecordedOutside((ms) => setTimeout(ms))
@@ -14,4 +14,4 @@ outside.effect = (actor, key, text) => {
   if (++effects === effectsPerProcess) process.kill(process.pid, 'SIGKILL')
 }
 
-export const { Program, Peer } = programTypes(outside, process.env.RULES as RuleSet)
+export const { Program, Peer } = programTypes(outside)

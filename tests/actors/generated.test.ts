@@ -3,34 +3,25 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type TestContext, test } from 'node:test'
+import { test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
-import { compareProgram, type RuleSet, type Subject } from '@orbitkv/actors/suite'
+import { compareProgram, type Subject } from '@orbitkv/actors/suite'
 import { seedsFor } from '@orbitkv/base'
 import { actorsOf, createClient, runsOf } from 'orbitkv/client'
 import { temporaryFolder } from '../support/files.ts'
 import { startServer } from '../support/orbit.ts'
 
-for (const [rules, fresh] of [
-  ['default', 30],
-  ['wait', 10],
-  ['strict', 10],
-] as const) {
-  test(`served runs do what their code does as plain JavaScript, ${rules} rules`, (t) => compareServed(t, rules, fresh))
-}
-
-async function compareServed(t: TestContext, rules: RuleSet, fresh: number): Promise<void> {
+test('served runs do what their code does as plain JavaScript', async (t) => {
   const { path } = temporaryFolder(t)
   const module = join(import.meta.dirname, 'generated-module.ts')
   const args = ['--data', join(path, 'data'), '--http-port', '0', '--actors', module]
-  const seeds = new Set(seedsFor('served runs', { kept: [], fresh }))
+  const seeds = new Set(seedsFor('served runs', { kept: [], fresh: 50 }))
   const server = await startServer(args, {
-    env: { RULES: rules, ORBIT_SERVER_WORKERS: '1', EFFECTS_FOLDER: path, EFFECTS_PER_PROCESS: `${100 + seeds.size}` },
+    env: { ORBIT_SERVER_WORKERS: '1', EFFECTS_FOLDER: path, EFFECTS_PER_PROCESS: `${100 + seeds.size}` },
   })
   const client = createClient(server.listeners.http.url, { timeout: 120_000 })
   const actors = actorsOf(client)
   const subject: Subject = {
-    rules,
     ask: (request) => request(actors),
     delay: (ms) => setTimeout(ms),
     effectsOf(actor) {
@@ -50,4 +41,4 @@ async function compareServed(t: TestContext, rules: RuleSet, fresh: number): Pro
     await client.close()
     await server.stop()
   }
-}
+})

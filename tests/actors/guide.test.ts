@@ -20,10 +20,7 @@ saveRecipes('actor-runs.md', folder)
 const imports = `import { mail } from './services.ts'\nconst console = { log: mail }, charge = mail\n`
 const payment = recipesOf('actors.md', 'ts').find((text) => text.includes('async pay'))
 writeFileSync(join(folder, 'orders.ts'), imports + recipesOf('actor-runs.md', 'ts')[0])
-writeFileSync(
-  join(folder, 'pay.ts'),
-  `${imports}export const Till = { name: 'till', strict: true, state: () => ({}), ${payment} }`,
-)
+writeFileSync(join(folder, 'pay.ts'), `${imports}export const Till = { name: 'till', state: () => ({}), ${payment} }`)
 const names = ['book', 'release', 'mail'].map((name) => `export const ${name} = (...args) => services.${name}(...args)`)
 writeFileSync(join(folder, 'services.ts'), ['export const services = {}, sessions = {}', ...names].join('\n'))
 const { services, sessions } = await import(join(folder, 'services.ts'))
@@ -134,7 +131,6 @@ test('a double click on pay charges once', async (t) => {
 
 test('pay sends one key and charges once, also after an outage and a resend', async (t) => {
   const actors = await open(t, 'pay.ts')
-  const warn = t.mock.method(process, 'emitWarning', () => {})
   const keys = new Set<string>()
   let charges = 0
   services.mail = (_: number, key: string) => keys.add(key) && assert.fail('the payment service is down')
@@ -142,10 +138,11 @@ test('pay sends one key and charges once, also after an outage and a resend', as
     await Promise.all([assert.rejects(actors.call('till', 'a', 'pay', [30])), actors.advance(day)])
   services.mail = (_: number, key: string) => keys.add(key) && `receipt ${++charges}`
   await Promise.all([actors.call('till', 'a', 'pay', [30]), actors.settle()])
-  for (const letter of (await actors.deadLetters.list()).letters) await actors.deadLetters.resend(letter)
+  const { letters } = await actors.deadLetters.list()
+  for (const letter of letters) await assert.rejects(actors.deadLetters.resend(letter), { code: 'actors.stale_retry' })
   await actors.settle()
   assert.deepEqual([keys.size, charges, await actors.call('till', 'a', 'receipt')], [1, 1, 'receipt 1'])
-  assert.equal(warn.mock.calls.filter((call) => Object(call.arguments[0]).code === 'actors.stale_retry').length, 2)
+  assert.equal(letters.length, 2)
 })
 
 test('the order is paid exactly if it was charged, wherever it is cancelled', async (t) => {
@@ -223,7 +220,6 @@ test('the campaign mails each of 5,000 people once', async (t) => {
 test('a test of the application can wait while calls and reminders are queued behind a sleeping holder', async (t) => {
   const Desk = defineActor({
     name: 'desk',
-    strict: true,
     state: () => ({ served: 0 }),
     exclusive: ['serve'],
     methods: {

@@ -22,6 +22,7 @@ async function mount(t: TestContext, options: ConnectOptions = {}) {
     name: 'desk',
     state: () => ({ hooks: [] as string[] }),
     reentrant: ['answer'],
+    webhooks: 'public',
     authenticate({ credentials = 'nobody', user = 'no user' }) {
       if (credentials === 'unlucky') throw new TypeError('fetch failed')
       return `${credentials}, ${user}`

@@ -206,7 +206,7 @@ for (const [transport, call] of Object.entries(transports)) {
     const ann = { origin: url, cookie: 'bad=%; flag; session="ann%20a="; session=old', 'x-tenant': 'north' }
     const repeats = Array.from({ length: 8 }, (_, key) => call(url, 'door', { ...ann, 'idempotency-key': `k${key}` }))
     assert.deepEqual(new Set(await Promise.all(repeats)), new Set(['ann a= north']))
-    assert.ok(checks < repeats.length)
+    assert.equal(checks, repeats.length)
     assert.equal(await call(url, 'door', { ...ann, cookie: 'session=bob' }), 'bob north')
     assert.equal(await call(url, 'door', {}, ann), 'undefined null')
     assert.equal(await call(url, 'door', { ...ann, origin: 'https://partner.example' }, ann), 'undefined undefined')

@@ -1,20 +1,17 @@
 /** What `authenticate` learns when a stream is checked again, and what a page does after a refusal. Time is simulated. */
 
 import assert from 'node:assert/strict'
-import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import { type TestContext, test } from 'node:test'
 import { mountActors } from '@orbitkv/http/actors'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
-import { subprotocol } from '@orbitkv/wire'
 import { type ActorContext, type AuthenticationRequest, defineActor } from 'orbitkv/actors'
 import { testActors } from 'orbitkv/actors/testing'
 import { actorsOf } from 'orbitkv/client'
-import { WebSocket } from 'ws'
 import { eventually } from '../support/wait.ts'
 import { clientOf, listen } from './application.ts'
 
-/** Each request and handshake gets the present cookie of `browser`. The type `feed` keeps its tickets. */
+/** Each request and handshake gets the present cookie of `browser`. */
 async function application(
   t: TestContext,
   authenticate: (request: AuthenticationRequest) => unknown,
@@ -31,7 +28,7 @@ async function application(
     methods,
     ...settings,
   })
-  const types = [Inbox, defineActor({ name: 'feed', state: () => ({}), methods, reauthenticate: false })]
+  const types = [Inbox, defineActor({ name: 'feed', state: () => ({}), methods })]
   const actors = await testActors({ actors: types })
   const clock = new SimulatedClock()
   const handler = mountActors(actors as never, { types }, { clock, onError: assert.ifError })
@@ -57,28 +54,26 @@ async function application(
   return { actors, url, clock, browser, ask, deliverLater }
 }
 
-for (const settings of [{}, { strict: true }]) {
-  test(`a hook that is told of repetitions creates one guest and spends one ticket: ${JSON.stringify(settings)}`, async (t) => {
-    const calls: unknown[] = []
-    let guests = 0
-    const authenticate = ({ repetition }: AuthenticationRequest) => {
-      calls.push(repetition?.caller)
-      return repetition?.caller ?? { guest: ++guests }
-    }
-    const { actors, ask, deliverLater } = await application(t, authenticate, { ...settings, callerId: 'guest' })
-    const connection = actors.connect('inbox', 'a')
-    await connection.ready
-    for (const _ of [1, 2]) await Promise.all([connection.next(), deliverLater()])
-    assert.deepEqual(await ask('online'), [{ guest: 1 }])
-    assert.deepEqual([guests, calls[0], calls.at(-1)], [1, undefined, { guest: 1 }])
-    if ('strict' in settings) assert.equal(calls.length, 3)
-  })
-}
+test('a hook that is told of repetitions creates one guest and spends one ticket', async (t) => {
+  const calls: unknown[] = []
+  let guests = 0
+  const authenticate = ({ repetition }: AuthenticationRequest) => {
+    calls.push(repetition?.caller)
+    return repetition?.caller ?? { guest: ++guests }
+  }
+  const { actors, ask, deliverLater } = await application(t, authenticate, { callerId: 'guest' })
+  const connection = actors.connect('inbox', 'a')
+  await connection.ready
+  for (const _ of [1, 2]) await Promise.all([connection.next(), deliverLater()])
+  assert.deepEqual(await ask('online'), [{ guest: 1 }])
+  assert.deepEqual([guests, calls[0], calls.at(-1)], [1, undefined, { guest: 1 }])
+  assert.equal(calls.length, 3)
+})
 
 test('an HTTP stream that a mount has ended comes back as a repetition, and a new stream does not', async (t) => {
   const calls: unknown[] = []
   const authenticate = ({ repetition }: AuthenticationRequest) => calls.push(repetition?.caller) && 'ann'
-  const { actors, url, clock, deliverLater } = await application(t, authenticate, { strict: true })
+  const { actors, url, clock, deliverLater } = await application(t, authenticate, {})
   const remote = actorsOf(clientOf(t, url, { transport: 'http', attemptTimeout: 120_000 }))
   const stream = remote.subscribe('inbox', 'a')
   await stream.ready
@@ -96,7 +91,7 @@ for (const transport of ['websocket', 'http'] as const) {
     let guests = 0
     const authenticate = ({ repetition }: AuthenticationRequest) => repetition?.caller ?? ++guests
     const authorize = ({ caller }: { caller: unknown }) => caller === 1
-    const { actors, url } = await application(t, authenticate, { strict: true, authorize })
+    const { actors, url } = await application(t, authenticate, { authorize, errors: 'all' })
     const [member, stranger] = [1, 2].map(() => actorsOf(clientOf(t, url, { transport })))
     const stream = member.subscribe('inbox', 'a')
     await stream.ready
@@ -110,10 +105,10 @@ for (const transport of ['websocket', 'http'] as const) {
   })
 }
 
-test('a strict type ends a stream with credentials after a logout, and a connection whose object has changed', async (t) => {
+test('a type ends a stream with credentials after a logout, and a connection whose object has changed', async (t) => {
   let user: string | undefined = 'ann'
   const authenticate = ({ credentials }: AuthenticationRequest) => ({ user: (credentials && user) ?? assert.fail() })
-  const { actors, deliverLater } = await application(t, authenticate, { strict: true })
+  const { actors, deliverLater } = await application(t, authenticate, {})
   for (const [kind, next, code] of [
     ['connect', 'bob', 'actors.not_connected'],
     ['subscribe', undefined, 'actors.unauthenticated'],
@@ -125,25 +120,10 @@ test('a strict type ends a stream with credentials after a logout, and a connect
   }
 })
 
-test('with reauthenticate false, nothing asks for credentials or passes the middleware again', async (t) => {
-  let tickets = 0
-  const { actors, url, clock, browser, deliverLater } = await application(t, () => 'ann', { reauthenticate: false })
-  const stream = actors.subscribe('inbox', 'a', { credentials: () => `ticket ${++tickets}` })
-  await stream.ready
-  await Promise.all([stream.next(), deliverLater()])
-  const socket = new WebSocket(`${url}/v1/connect`, subprotocol)
-  await once(socket, 'open')
-  for (let seconds = 0; seconds < 70; seconds++) {
-    socket.pong()
-    await clock.advanceAwaiting(1000)
-  }
-  assert.deepEqual([tickets, browser.handshakes, socket.readyState], [1, 1, socket.OPEN])
-})
-
 test('a stream that resumes on an old WebSocket tries once with the present cookies', async (t) => {
   let valid = '1'
   const authenticate = ({ cookies }: AuthenticationRequest) => cookies?.login === valid || assert.fail('expired')
-  const { actors, url, clock, browser } = await application(t, authenticate, { strict: true })
+  const { actors, url, clock, browser } = await application(t, authenticate, {})
   const remote = actorsOf(clientOf(t, url))
   const first = remote.subscribe('inbox', 'a')
   await first.ready

@@ -28,8 +28,8 @@ async function serve(t: TestContext, { isMounted = true, refusal = 0, body = '' 
     store: { backend: 'memory' },
   })
   const handler = actorHandler(embedded, { types: [Row] })
-  const { url } = await listen(t, (request, response) => {
-    const isShared = request.url === '/v1/streams'
+  const { url: origin } = await listen(t, (request, response) => {
+    const isShared = request.url === '/orbit/v1/actors/row/streams'
     if (seen.isSignedOut) return response.writeHead(401).end()
     if (isShared) seen.sharedRequests++
     if (isShared && refusal > 0) return response.writeHead(refusal).end(body)
@@ -39,6 +39,7 @@ async function serve(t: TestContext, { isMounted = true, refusal = 0, body = '' 
     }
     return handler.node(request, response)
   })
+  const url = `${origin}/orbit`
   const remote = actorsOf(clientOf(t, url, { transport: 'http' }))
   t.after(() => embedded.close())
   const say = (id: string, data: number | string) => embedded.get(Row, id).say(data)
@@ -130,13 +131,16 @@ test('subscriptions share a stream again after a login has refused them all', as
   assert.equal(seen.streams, 1)
 })
 
-test('a shared stream carries only subscriptions to the listed types', async (t) => {
+test('a shared stream carries only subscriptions to the type in its path', async (t) => {
   const { url } = await serve(t)
   const send = (requests: unknown[]) =>
-    fetch(`${url}/v1/streams`, { method: 'POST', body: JSON.stringify({ requests }) })
-  const lines = ['POST /v1/streams', 'POST /v1/actors/row/a/say', 'GET /v1/webhooks/row/a', 'GET /v1/actors/x/a/events']
-  const heads = lines.map((line) => [...line.split(' '), {}])
-  const codes = (await (await send(heads)).text()).match(/no_such_route|unknown_type/g)
-  assert.deepEqual(codes?.sort(), [...Array(3).fill('no_such_route'), 'unknown_type'])
-  for (const wrong of [[], [['GET']], Array(101).fill(heads[3])]) assert.equal((await send(wrong)).status, 400)
+    fetch(`${url}/v1/actors/row/streams`, { method: 'POST', body: JSON.stringify({ requests }) })
+  const head = (line: string) => [...line.split(' '), {}]
+  assert.match(await (await send([head('POST /v1/actors/row/a/say')])).text(), /no_such_route/)
+  const outside = ['POST /v1/streams', 'GET /v1/webhooks/row/a', 'GET /v1/actors/x/a/events'].map((line) => [
+    head(line),
+  ])
+  for (const wrong of [...outside, [], [['GET']], Array(101).fill(head('GET /v1/actors/row/a/events'))]) {
+    assert.equal((await send(wrong)).status, 400)
+  }
 })

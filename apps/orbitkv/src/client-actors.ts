@@ -48,6 +48,7 @@ import { type Api, type ApiCall, type Client, encodePathSegment } from '@orbitkv
 import { awaited, portableClock as clock, randomId } from '@orbitkv/runtime/portable'
 import { checkOptionNames } from '@orbitkv/store/typed-rules'
 import { CallQueue } from './client-call-queue.ts'
+import { CookieWatch } from './client-cookies.ts'
 import { purgeTimeoutMs, strangerMsMax } from './client-limits.ts'
 
 export interface RemoteActorsOptions {
@@ -58,6 +59,7 @@ export interface RemoteActorsOptions {
 type TypeArgument = ActorType | string
 type Output = OutputInfo & { readonly data: never; readonly mark?: string }
 type Headers = Record<string, string>
+type OnPosition = (position: string) => void
 
 /**
  * Tells the server that the client library generated the idempotency key, not the application. The server then need not
@@ -74,6 +76,7 @@ interface Traffic {
   readonly queues: Map<string, CallQueue>
   /** For each actor, the subscriptions that are opening. They must see the events of calls that start later. */
   readonly openings: Map<string, Set<Opening>>
+  readonly cookies: CookieWatch
 }
 
 interface Opening {
@@ -114,7 +117,11 @@ class RemoteActors implements ActorsWithRuns {
     this.#api = api
     this.#check = check
     this.#credentials = credentials
-    this.#traffic = trafficOfClient.get(api) ?? { queues: new Map(), openings: new Map() }
+    this.#traffic = trafficOfClient.get(api) ?? {
+      queues: new Map(),
+      openings: new Map(),
+      cookies: new CookieWatch(api),
+    }
     trafficOfClient.set(api, this.#traffic)
     this.deadLetters = remoteDeadLetters(api, check)
     this.runs = remoteRuns(api, check)
@@ -129,10 +136,10 @@ class RemoteActors implements ActorsWithRuns {
     id: string,
     method: string,
     args: readonly unknown[] = [],
-    options: ActorCallOptions<never> & { readonly connection?: string } = {},
+    options: ActorCallOptions<never> & { readonly connection?: string; readonly onPosition?: OnPosition } = {},
   ): Promise<unknown> {
     if (method === '') throw argumentErrors.unknown_method({ type: typeNameOf(type), kind: 'method', name: method })
-    const { connection: _, ...given } = options
+    const { connection: _, onPosition, ...given } = options
     this.#check(given, 'a call of an actor')
     const { signal, idempotencyKey, onOutput } = options
     const actorPath = pathOf(type, id)
@@ -152,7 +159,9 @@ class RemoteActors implements ActorsWithRuns {
     } as const
     signal?.throwIfAborted()
     try {
-      return unpackBytes(await this.#writeInOrder(actorPath, call, options)).result
+      const { result, position } = unpackBytes(await this.#writeInOrder(actorPath, call, options))
+      if (position !== undefined) onPosition?.(position)
+      return result
     } catch (error) {
       // The caller does not wait for the cancellation. If it fails, the call still ends at its deadline.
       if (signal?.aborted)
@@ -201,7 +210,9 @@ class RemoteActors implements ActorsWithRuns {
     const sender = { credentials: options.credentials, connection: randomId() }
     const call = { method: 'PUT', path: '/connection', key: id } as const
     const actor = this.get<PublicReference<Type>>(type, id, sender)
-    return Object.assign(this.#follow(pathOf(type, id), call, { ...options, ...sender }), { actor })
+    const positioned = (onPosition: OnPosition): PublicReference<Type> =>
+      proxyTo(type, (method, args) => this.call(type, id, method, args, { ...sender, onPosition }))
+    return Object.assign(this.#follow(pathOf(type, id), call, { ...options, ...sender }), { actor, positioned })
   }
 
   async types(): Promise<TypeInfo[]> {
@@ -223,8 +234,8 @@ class RemoteActors implements ActorsWithRuns {
     actorPath: string,
     call: ApiCall,
     options: ActorCallOptions<never>,
-  ): Promise<{ result?: unknown }> {
-    const { queues, openings } = this.#traffic
+  ): Promise<{ result?: unknown; position?: string }> {
+    const { queues, openings, cookies } = this.#traffic
     const caller = callerOf(options.credentials ?? this.#credentials, call)
     const name = `${actorPath} ${caller}`
     const queue = queues.get(name) ?? new CallQueue()
@@ -235,6 +246,8 @@ class RemoteActors implements ActorsWithRuns {
     )
     const runAttempt: ApiCall['runAttempt'] = async (send, key) => {
       if (opening.length > 0) await Promise.all(opening)
+      const checked = cookies.check()
+      if (checked !== undefined) await checked
       return queue.attempt(queued, key, send)
     }
     let timedOut: unknown
@@ -262,7 +275,8 @@ class RemoteActors implements ActorsWithRuns {
 
   /** `call.path` is relative to the actor's. */
   #follow(actorPath: string, call: ApiCall, options: SubscribeOptions<never>): ActorSubscription<never> {
-    const { openings } = this.#traffic
+    const { openings, cookies } = this.#traffic
+    let isCounted = false
     const { from, onOutput, onStatus } = options
     const query = { output: onOutput && 'true' }
     let mark = checkOutputFrom(options.outputFrom)
@@ -286,6 +300,8 @@ class RemoteActors implements ActorsWithRuns {
         receive?.(output)
       },
       onStatus(status, error) {
+        if (isCounted !== (status === 'connected')) cookies.countStream(isCounted ? -1 : 1)
+        isCounted = status === 'connected'
         onTried()
         onStatus?.(status, error)
       },
@@ -367,7 +383,7 @@ function remoteRuns(api: Api, check: Check): RunFinder {
     signal: async (run, name, value) =>
       change(run, 'signal', packBytes({ name, value: decodeValue(encodeValue(value, 'a signal')) })),
     cancel: (run) => change(run, 'cancel'),
-    retry: (run) => change(run, 'retry'),
+    retry: (run, options) => change(run, options?.force === true ? 'force-retry' : 'retry'),
   }
 }
 

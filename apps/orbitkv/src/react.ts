@@ -20,7 +20,7 @@ export interface UseActorOptions<Type extends ActorType, Data = unknown> {
   readonly enabled?: boolean | undefined
   /**
    * Loads what the component shows. It runs when the connection opens, and again if events were missed because they are
-   * no longer kept. Events wait until it has finished, and may repeat what it loaded. Its result becomes `data`. It
+   * no longer kept. Events wait until it has finished, and `reduce` skips those that its calls have seen. Its result becomes `data`. It
    * also runs again if it ends late for an earlier id, since it may then have set state to that actor's values.
    */
   readonly onOpen?: (actor: PublicReference<Type>) => Data | PromiseLike<Data>
@@ -53,7 +53,7 @@ interface Handlers<Stream, Item> {
   open(onStatus: OnStatus, isCurrent: () => boolean): Stream
   /** These return the stream's data. */
   onOpen(stream: Stream): unknown
-  onItem(item: Item, data: unknown): unknown
+  onItem(item: Item, data: unknown, stream: Stream): unknown
 }
 
 type Shown<Stream> = StreamState & { readonly stream: Stream | undefined; readonly data?: unknown }
@@ -75,6 +75,8 @@ export function useActor<Type extends ActorType, Data = unknown>(
   const latest = useLatest(options)
   const wantsOutput = options.onOutput !== undefined
   const { enabled = true, outputFrom, onOpen, onEvent, reduce } = options
+  /** For each connection, the position of the last event that all calls of its `onOpen` have seen. */
+  const [positions] = hooks().useState(() => new WeakMap<object, number>())
   const { status, error, stream, data } = useStream([actors, type, id, wantsOutput], enabled, {
     open: (onStatus: OnStatus, isCurrent: () => boolean) =>
       actors.connect<Type>(type, id, {
@@ -82,10 +84,17 @@ export function useActor<Type extends ActorType, Data = unknown>(
         onOutput: wantsOutput ? (data, info) => isCurrent() && latest.current.onOutput?.(data, info) : undefined,
         outputFrom,
       }),
-    onOpen: ({ actor }) => onOpen?.(actor),
-    onItem(event: EventOf<Type>, loaded) {
+    async onOpen(connection) {
+      const seen: number[] = []
+      const loaded = await onOpen?.(connection.positioned?.((id) => seen.push(Number(id))) ?? connection.actor)
+      positions.set(connection, seen.length === 0 ? -1 : Math.min(...seen))
+      return loaded
+    },
+    onItem(event: EventOf<Type>, loaded, connection) {
       onEvent?.(event)
-      return reduce === undefined ? loaded : reduce(loaded as Data, event)
+      return reduce === undefined || Number(event.id) <= positions.get(connection)!
+        ? loaded
+        : reduce(loaded as Data, event)
     },
   })
   return { actor: stream?.actor, status, error, data: data as Data | undefined }
@@ -164,7 +173,7 @@ function useStream<Stream extends Watch<Item>, Item>(
       failures = 0
       for await (const item of stream) {
         await reloading
-        if (isMounted) showData(latest.current.onItem(item, shown.data))
+        if (isMounted) showData(latest.current.onItem(item, shown.data, stream))
       }
       onStatus('closed')
     }

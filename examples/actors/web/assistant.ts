@@ -19,16 +19,13 @@ const recent = (keys: KeyReader): Exchange[] =>
 
 export const Assistant = defineActor({
   name: 'assistant',
-  strict: true,
   state: () => ({ exchanges: 0 }),
   types: {} as { output: string },
   timeout: 120_000,
   // The history can be read while an answer is being written.
   reentrant: ['ask'],
   inputs: { ask: [v.pipe(v.string(), v.minLength(1), v.maxLength(2000))] },
-  authenticate({ id, credentials }) {
-    if (verify(credentials).name !== id) throw new Error('this is the assistant of another user')
-  },
+  authenticate: ({ id, credentials }) => verify(credentials).name === id,
   methods: {
     async ask(ctx, question: string): Promise<string> {
       const body = JSON.stringify({ history: recent(ctx.keys), question })

@@ -1,6 +1,6 @@
 /** A chat room with presence and whispers. Who is online is the list of its connections, so it needs no state. */
 
-import { defineActor } from 'orbitkv/actors'
+import { defineActor, PublicError } from 'orbitkv/actors'
 import * as v from 'valibot'
 import { verify } from './login.ts'
 
@@ -17,7 +17,6 @@ const namesOf = (connections: { caller: { name: string } }[]): string[] =>
 
 export const Room = defineActor({
   name: 'room',
-  strict: true,
   state: () => ({ posts: 0 }),
   types: {} as { events: { welcome: Post[]; online: string[]; posted: Post } },
   inputs: { post: [text], whisper: [v.string(), text] },
@@ -38,7 +37,7 @@ export const Room = defineActor({
     whisper(ctx, to: string, text: string): void {
       const from = ctx.caller!.name
       const connections = ctx.connections().filter(({ caller }) => caller.name === to || caller.name === from)
-      if (!namesOf(connections).includes(to)) throw new Error(`${to} is not online`)
+      if (!namesOf(connections).includes(to)) throw new PublicError(`${to} is not online`)
       for (const { id } of connections) ctx.emit('posted', { from, to, text }, { to: id })
     },
   },

@@ -46,7 +46,7 @@ export function webServer(db: Client, nodeUrls: readonly string[]): Server {
 
 if (process.argv[1] === import.meta.filename) {
   const urls = process.argv.length > 2 ? process.argv.slice(2) : ['http://127.0.0.1:7479']
-  webServer(await connect(urls, { strict: true }), urls).listen(3000, '127.0.0.1')
+  webServer(await connect(urls), urls).listen(3000, '127.0.0.1')
   mockModel().listen(3001, '127.0.0.1')
   console.log('chat: http://127.0.0.1:3000/\nassistant: http://127.0.0.1:3000/assistant')
 }

@@ -10,8 +10,6 @@ const name = v.pipe(v.string(), v.regex(/^\w{1,20}$/))
 
 export const Room = defineActor({
   name: 'room',
-  strict: true,
-  errors: 'public',
   state: () => ({ members: [] as string[], updates: 0 }),
   types: {} as { events: { edited: Uint8Array; members: string[] } },
   inputs: { invite: [name], remove: [name], edit: [v.instance(Uint8Array)] },

@@ -101,7 +101,7 @@ test('onConnect also admits subscribers, without changes and without waiting for
   const Club = defineActor({
     name: 'club',
     state: () => ({ joins: 0 }),
-    authenticate: ({ credentials }) => credentials,
+    authenticate: ({ credentials = 'nobody' }) => credentials,
     onConnect(ctx) {
       if (ctx.caller !== 'ann' && !(ctx.caller === 'guest' && ctx.isSubscription)) throw new Error('no entry')
       ctx.emit('joined', ++ctx.state.joins)
@@ -141,7 +141,7 @@ test('with errors: public, callers see only a PublicError, with its data', async
     name: 'shy',
     errors: 'public',
     state: () => ({}),
-    authenticate: ({ credentials }) => (credentials === 'forged' ? assert.fail('secret') : credentials),
+    authenticate: ({ credentials = 'nobody' }) => (credentials === 'forged' ? assert.fail('secret') : credentials),
     authorize: ({ caller }) => caller !== 'eve' || assert.fail('secret'),
     onConnect: () => Promise.reject(full()),
     methods: {

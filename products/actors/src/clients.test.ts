@@ -181,7 +181,7 @@ test('output reaches the caller and subscribers while the method runs, and a ret
 test('a refused user gets none of the output of a call whose idempotency key it knows', async (t) => {
   const Writer = defineActor({
     ...writerWith(Promise.resolve()),
-    authenticate: ({ user }) => assert.equal(user, 'ann'),
+    authenticate: ({ user }) => user === 'ann',
   })
   const { actors } = await new World(t).host([Writer])
   const seen: string[] = []

@@ -88,6 +88,16 @@ export interface TurnStart {
   /** Present if the turn continues a stored run. */
   readonly run?: RunStart | undefined
   readonly isShared?: true | undefined
+  /** Present if the turn is shared only on trial. With `signal`, the method passes only if it signals or cancels a run. */
+  readonly trial?: 'call' | 'signal' | undefined
+  /** Present for a message or reminder. */
+  readonly draws?: Draws | undefined
+}
+
+/** What `ctx.random`, `ctx.uuid` and `ctx.now` follow from in every attempt of a job. */
+export interface Draws {
+  readonly seed: string
+  readonly time: number
 }
 
 export interface RunningTurn {
@@ -133,8 +143,8 @@ export interface TurnResult {
 export interface Effects {
   /** Changed keys. An empty value is a deletion. */
   readonly keys: readonly KeyEntry[]
-  /** Changed reminders. Null is a cancellation, which interrupts the reminder's method unless that `mayFinish`. */
-  readonly reminders: readonly (readonly [name: string, change: ReminderChange | null, mayFinish?: boolean])[]
+  /** Changed reminders. Null is a cancellation, which interrupts the reminder's method. */
+  readonly reminders: readonly (readonly [name: string, change: ReminderChange | null])[]
   readonly messages: readonly SentMessage[]
   readonly events: readonly EmittedEvent[]
   readonly runs: readonly RunChange[]
@@ -149,7 +159,7 @@ export type RunChange =
       readonly keepsFailed?: boolean
     }
   | { readonly kind: 'signal'; readonly run: string; readonly name: string; readonly value: string }
-  | { readonly kind: 'cancel'; readonly run: string; readonly keepsFailed?: boolean }
+  | { readonly kind: 'cancel'; readonly run: string }
 
 export type KeyEntry = readonly [key: string, text: string]
 

@@ -12,7 +12,6 @@ import { inEmptyContext } from './empty-context.ts'
 import { ActorGateway } from './gateway.ts'
 import { Registry } from './registry.ts'
 import { openRejections } from './runner/rejections.ts'
-import { currentChild } from './runtime/child-stays.ts'
 import { type ActorService, actorService } from './runtime/service.ts'
 
 export interface EmbedOptions extends Partial<ActorsConfig> {
@@ -52,7 +51,6 @@ export async function embedActors<OwnStore extends Store>(
         (code === 'actors.run_cancelled' && details.isInDoubt) || (code === 'actors.call_in_doubt' && details.step)
       const isLoss = losses.includes(code) || details.reminder !== undefined || isInDoubt
       if (method === 'onDisconnect' || method === 'onError' || isLoss) onError(error)
-      else if (code === 'actors.stale_retry') process.emitWarning(error)
     },
   })
   const store = await openStore()
@@ -81,10 +79,7 @@ export async function embedActors<OwnStore extends Store>(
     },
     async call(call) {
       endpoint.assertServing()
-      const child = currentChild.getStore()
-      return inEmptyContext(() =>
-        child === undefined ? host.call(call) : currentChild.run(child, () => host.call(call)),
-      )
+      return inEmptyContext(() => host.call(call))
     },
   }
   return Object.assign(gateway, { store, endpoint, service: running, close: () => (closing ??= shutDown()) })

@@ -11,10 +11,8 @@ import { gate, outcomeOf, type Script } from './world-suite.ts'
 const noLists = { exclusive: undefined, shared: undefined }
 
 test('a definition with wrong lists is refused', () => {
-  const base = { name: 's', strict: true, state: () => ({}), methods: { a() {}, async b() {} } }
+  const base = { name: 's', state: () => ({}), methods: { a() {}, async b() {} } }
   for (const [lists, message] of [
-    [{ exclusive: ['a'], strict: false }, /exclusive needs strict/],
-    [{ shared: ['a'], strict: undefined }, /shared needs strict/],
     [{ exclusive: true }, /must be a list/],
     [{ shared: ['c'] }, /c, which is not a method/],
     [{ exclusive: ['onRequest'] }, /onRequest, which is not a method/],
@@ -234,11 +232,11 @@ test('the order of exclusive methods does not depend on which read misses', asyn
   assert.ok(misses > 0)
 })
 
-test('a connection opens during a step, unless it has a hook or the type has no shared methods, and ends after it', async (t) => {
+test('a connection opens during a step, unless it has a hook, and ends after it', async (t) => {
   for (const [options, opensAtOnce] of [
     [{}, true],
     [{ onConnect() {} }, false],
-    [{ shared: undefined }, false],
+    [{ shared: undefined }, true],
   ] as const) {
     const { world, start, script } = await open(t, options)
     const ended = gate()

@@ -32,7 +32,7 @@ export interface EventStep {
 
 export type Cursor = Pick<EventsRequest, 'after' | 'mark'>
 
-export interface Page extends Pick<EventsReply, 'caller' | 'isGuarded' | 'keepsCallers'> {
+export interface Page extends Pick<EventsReply, 'caller' | 'isGuarded'> {
   /** The cursor before the first step. */
   readonly start: string
   readonly steps: readonly EventStep[]
@@ -208,7 +208,7 @@ export class Feed {
 }
 
 export function pageOf(reply: EventsReply): Page {
-  const { after, events, mark, time, caller, isGuarded = false, keepsCallers = false } = reply
+  const { after, events, mark, time, caller, isGuarded = false } = reply
   const next = { after: events.at(-1)?.sequence ?? after, mark }
   return {
     start: String(after),
@@ -218,7 +218,6 @@ export function pageOf(reply: EventsReply): Page {
     time,
     caller,
     isGuarded,
-    keepsCallers,
   }
 }
 

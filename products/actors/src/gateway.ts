@@ -1,7 +1,7 @@
 /** Implements the public `Actors` API on a router. It checks arguments, calls the shards and merges their replies. */
 
 import { andThen, day, raceAbort, second } from '@orbitkv/base'
-import type { Acknowledgement, Call, Endpoint, Job, Router, SlotMap } from '@orbitkv/routing'
+import type { Acknowledgement, Call, Endpoint, Job, Router } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import {
   countRuns,
@@ -60,6 +60,7 @@ import {
   type CallRequest,
   type DeleteRequest,
   type Idempotency,
+  type PositionedReply,
   type QueryReply,
   type QueryRequest,
   type RunRequest,
@@ -67,9 +68,9 @@ import {
   serviceName,
 } from './protocol.ts'
 import type { OutputReply } from './protocol-clients.ts'
+import { compareIds, idsByShard, mergePages } from './query-pages.ts'
 import type { PlainRequest, PlainResponse } from './runner/request.ts'
 import { callActor, sendCall } from './runtime/environment.ts'
-import { slotOfActor } from './storage/keys.ts'
 import { type FollowOptions, followEvents, type Steps, Subscription } from './subscription.ts'
 import { checked } from './unknown-options.ts'
 
@@ -81,6 +82,8 @@ export interface SenderOptions {
   readonly connection?: string | undefined
   /** The HTTP client. Its headers are read only for a type that has `authenticate`. */
   readonly visitor?: { readonly headersText: string | undefined } | undefined
+  /** Whether it has come through a handler or with a token. */
+  readonly isVisitor?: boolean | undefined
 }
 
 interface EventsOptions extends SenderOptions, Pick<FollowOptions, 'secret'> {
@@ -107,6 +110,8 @@ export interface GatewayCallOptions extends SenderOptions, Pick<ActorCallOptions
   readonly ack?: Acknowledgement | undefined
   /** Once it is abandoned, the call is not sent to a later leader. A call that a shard has accepted still runs. */
   readonly requestJob?: Job | undefined
+  /** Gets the id of the actor's last event as of the result, unless that is a recorded one. */
+  readonly onPosition?: ((position: string) => void) | undefined
 }
 
 type TypeArgument = ActorType | string
@@ -115,6 +120,8 @@ const { pageActorsMax, receiptMs, receiptMsMax } = actorLimits
 /** Extra time in a call's default timeout, on top of its mailbox wait and run time, for a failover and the commit. */
 const routingMs = 10 * second
 const idempotencyKeyCharsMax = 1024
+/** `Sender.visit` of each visitor. */
+const visits = new WeakMap<object, string>()
 
 export class ActorGateway implements ActorsWithRuns {
   readonly deadLetters: DeadLetters
@@ -167,7 +174,7 @@ export class ActorGateway implements ActorsWithRuns {
       },
       signal: async (run, name, value) => this.manageRun(run, { name, value }),
       cancel: (run) => this.manageRun(run, 'cancel'),
-      retry: (run) => this.manageRun(run, 'retry'),
+      retry: (run, options) => this.manageRun(run, 'retry', undefined, options?.force),
     }
   }
 
@@ -176,6 +183,7 @@ export class ActorGateway implements ActorsWithRuns {
     { type, actor, id }: RunName,
     given: Extract<RunRequest['action'], string> | { readonly name: string; readonly value?: unknown },
     options: GatewayCallOptions = { idempotencyKey: randomKey() },
+    force = false,
   ): Promise<Reply> {
     const action =
       typeof given === 'string'
@@ -190,15 +198,21 @@ export class ActorGateway implements ActorsWithRuns {
       ...this.#actor(type, actor),
       run: checkId(id, 'the id of a run'),
       action,
+      force: force === true,
       idempotency,
     } as const
     return callActor(this.#router, request, { idempotent: idempotency !== undefined, job: options.requestJob })
   }
 
   /** Runs the actor's `onRequest`. */
-  async request(type: TypeArgument, id: string, request: PlainRequest, requestJob?: Job): Promise<PlainResponse> {
-    const call = { ...this.#request(type, id, '', [request], {}), method: requestMethod }
-    return decodeValue(await this.#send(call, { requestJob })) as PlainResponse
+  async request(
+    type: TypeArgument,
+    id: string,
+    request: PlainRequest,
+    options: GatewayCallOptions = {},
+  ): Promise<PlainResponse> {
+    const call = { ...this.#request(type, id, '', [request], options), method: requestMethod }
+    return decodeValue(await this.#send(call, options)) as PlainResponse
   }
 
   get<Type extends ActorType>(type: Type['name'], id: string, options?: GatewayCallOptions): PublicReference<Type>
@@ -302,8 +316,9 @@ export class ActorGateway implements ActorsWithRuns {
     options: SubscribeOptions<never> = {},
   ): ActorConnection<Type> {
     const connection = randomKey()
-    const actor = this.get<Type>(typeNameOf(type), id, { credentials: options.credentials, connection })
-    return Object.assign(this.#subscribe(type, id, options, connection), { actor })
+    const positioned = (onPosition?: (position: string) => void): PublicReference<Type> =>
+      this.get<Type>(typeNameOf(type), id, { credentials: options.credentials, connection, onPosition })
+    return Object.assign(this.#subscribe(type, id, options, connection), { actor: positioned(), positioned })
   }
 
   /**
@@ -381,10 +396,10 @@ export class ActorGateway implements ActorsWithRuns {
     args: readonly unknown[],
     options: GatewayCallOptions,
   ): CallRequest {
-    // That name skips `authenticate` and `authorize`, so only `request` may use it.
+    // That name may skip `authenticate` and `authorize`, so only `request` may use it.
     if (method === requestMethod)
       throw actorErrors.unknown_method({ type: this.#hostedName(type), kind: 'method', name: method })
-    const { credentials, user, connection, headers } = this.#senderOf(type, options)
+    const { credentials, user, connection, headers, isVisitor, visit } = this.#senderOf(type, options)
     return {
       kind: 'call',
       type: this.#hostedName(type),
@@ -397,6 +412,9 @@ export class ActorGateway implements ActorsWithRuns {
       user,
       connection,
       headers,
+      isVisitor,
+      visit,
+      wantsPosition: options.onPosition && true,
       traceparent: this.#traceparent?.(),
       tracestate: this.#tracestate?.(),
     }
@@ -412,17 +430,28 @@ export class ActorGateway implements ActorsWithRuns {
       credentials,
       user,
       headers,
+      visit,
       idempotency = { key: randomKey(), retainMs: receiptMs, isAutomatic: true },
     } = request
     signal.throwIfAborted()
     return raceAbort(this.#write({ ...request, idempotency }, options), signal, () => {
-      const cancellation = { kind: 'cancel', type, id, credentials, user, headers, idempotency } as const
+      const cancellation = { kind: 'cancel', type, id, credentials, user, headers, visit, idempotency } as const
       callActor(this.#router, cancellation, { idempotent: true }).catch(() => {})
       throw signal.reason
     })
   }
 
   #write(request: CallRequest | DeleteRequest, options: GatewayCallOptions): Promise<string> {
+    const sent = this.#sendCall(request, options)
+    if (options.onPosition === undefined) return sent
+    return sent.then((reply: string | PositionedReply) => {
+      if (typeof reply === 'string') return reply
+      options.onPosition!(String(reply.position))
+      return reply.result
+    })
+  }
+
+  #sendCall(request: CallRequest | DeleteRequest, options: GatewayCallOptions): Promise<string> {
     const { timeout, ack = 'quorum', requestJob: job } = options
     if (this.#onlyShard !== undefined && timeout === undefined) {
       const call: Call = {
@@ -445,11 +474,13 @@ export class ActorGateway implements ActorsWithRuns {
   }
 
   /** Connection ids are visible to other clients, so a client supplies a secret instead, and the id is its hash. */
-  #senderOf(type: TypeArgument, { credentials, user, connection, visitor }: SenderOptions): Sender {
+  #senderOf(type: TypeArgument, { credentials, user, connection, visitor, isVisitor }: SenderOptions): Sender {
     const id = connection === undefined ? undefined : digest(checkId(connection, 'the secret of a connection'))
     const isRead = visitor !== undefined && this.#code.find(typeNameOf(type))?.hasHook('authenticate')
     const headers = isRead ? visitor.headersText : undefined
-    return { credentials: credentialsOf(credentials), user, connection: id, headers }
+    if (isRead && !visits.has(visitor)) visits.set(visitor, randomKey())
+    const visit = isRead ? visits.get(visitor) : undefined
+    return { credentials: credentialsOf(credentials), user, connection: id, headers, isVisitor, visit }
   }
 
   #idempotencyOf(options: GatewayCallOptions): Idempotency | undefined {
@@ -519,40 +550,6 @@ export class ActorGateway implements ActorsWithRuns {
     if (this.#isClosed) throw actorErrors.closed()
     return this.#router
   }
-}
-
-/** Groups ids by shard. Without ids, the result has every shard. */
-function idsByShard(map: SlotMap, ids: readonly string[] | undefined): Map<number, string[] | undefined> {
-  if (ids === undefined) return new Map(map.shards.map((shard) => [shard, undefined]))
-  const byShard = new Map<number, string[]>()
-  for (const id of ids) {
-    const shard = map.shardOfSlot(slotOfActor(id))
-    const own = byShard.get(shard) ?? []
-    byShard.set(shard, own)
-    own.push(id)
-  }
-  return byShard
-}
-
-/**
- * Merges the shards' pages in id order. A shard that returned a partial page may have more ids that sort before other
- * shards' rows, so the merged page ends at the lowest `last` id of those shards.
- */
-function mergePages(pages: readonly QueryReply[], limit: number): QueryReply {
-  if (pages.length === 1) return pages[0]
-  const [end] = pages.flatMap(({ last }) => last ?? []).sort(compareIds)
-  const rows = pages
-    .flatMap((page) => page.rows)
-    .filter(([id]) => end === undefined || compareIds(id, end) <= 0)
-    .sort(([a], [b]) => compareIds(a, b))
-  return rows.length > limit ? { rows: rows.slice(0, limit), last: rows[limit - 1][0] } : { rows, last: end }
-}
-
-/** Compares by code point, which is the order of UTF-8 bytes. */
-function compareIds(a: string, b: string): number {
-  let index = 0
-  while (index < a.length && a.charCodeAt(index) === b.charCodeAt(index)) index++
-  return (a.codePointAt(index) ?? -1) - (b.codePointAt(index) ?? -1)
 }
 
 /**

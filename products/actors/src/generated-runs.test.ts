@@ -1,6 +1,6 @@
 /**
  * Generated programs give the state, effects and result of plain JavaScript: undisturbed, restarted at every point, and restarted
- * at random moments. `ORBIT_FUZZ_SEEDS=2000` runs that many with each set of rules.
+ * at random moments. `ORBIT_FUZZ_SEEDS=2000` runs that many.
  */
 
 import assert from 'node:assert/strict'
@@ -10,23 +10,13 @@ import { compareProgram, RecordedOutside, type Subject } from './plain-suite.ts'
 import { programTypes } from './programs-suite.ts'
 import { World } from './world-suite.ts'
 
-const seedCounts = { default: 24, wait: 5, strict: 8 }
-const programs = (['default', 'wait', 'strict'] as const).flatMap((rules) => {
-  const name = rules === 'default' ? 'generated runs' : `generated runs, ${rules}`
-  return seedsFor(name, { kept: rules === 'default' ? [1267895693] : [], fresh: seedCounts[rules] }).map((seed) => ({
-    rules,
-    seed,
-  }))
-})
-
-for (const { rules, seed } of programs) {
-  test(`a run does what its code does as plain JavaScript, ${rules} rules, seed ${seed}`, async (t) => {
+for (const seed of seedsFor('generated runs', { kept: [1267895693], fresh: 37 })) {
+  test(`a run does what its code does as plain JavaScript, seed ${seed}`, async (t) => {
     const world = new World(t)
     const random = new Random(~seed)
     const outside = new RecordedOutside((ms) => world.clock.sleep(ms))
-    const { actors, changeLeader } = await world.host(Object.values(programTypes(outside, rules)))
+    const { actors, changeLeader } = await world.host(Object.values(programTypes(outside)))
     const subject: Subject = {
-      rules,
       ask: (request) =>
         request(actors).catch((error) =>
           /^routing\./.test(error.code) ? subject.ask(request) : Promise.reject(error),

@@ -1,10 +1,10 @@
 /** What a shard knows of an actor type: its definition without the functions. */
 
+import { isAsyncFunction } from 'node:util/types'
 import { backoffMs, day, minute, second } from '@orbitkv/base'
 import { actorErrors } from './api/errors.ts'
 import { actorLimits } from './api/limits.ts'
 import type { ActorDefinition, TypeInfo } from './api/types.ts'
-import { type RuleOptions, type Rules, type RulesName, type RunRules, rulesOf, runRules } from './rules.ts'
 
 const hookNames = [
   'authenticate',
@@ -32,7 +32,7 @@ interface RetryPolicy {
 }
 
 /** An actor type's settings and method names as plain data, so that they can be sent between processes. */
-export interface TypeManifest extends TypeInfo, RetryPolicy, RuleOptions {
+export interface TypeManifest extends TypeInfo, RetryPolicy {
   readonly hooks: readonly string[]
   /** The oldest version of the state that the migrations can convert. */
   readonly oldestVersion: number
@@ -40,11 +40,12 @@ export interface TypeManifest extends TypeInfo, RetryPolicy, RuleOptions {
   readonly reentrant: boolean | readonly string[]
   readonly exclusive?: readonly string[] | undefined
   readonly shared?: readonly string[] | undefined
-  readonly queueCalls?: boolean | undefined
-  readonly alwaysCompensate?: boolean | undefined
+  /** The methods that are neither async functions nor exclusive. They may still return a promise. */
+  readonly synchronous: readonly string[]
+  readonly webhooks?: 'public' | 'authenticated' | undefined
   readonly timeoutMs: number
   readonly eventsMax: number
-  readonly errors: 'all' | 'public'
+  readonly errors: 'all' | 'public' | undefined
   readonly concurrency: number
   readonly callerId?: string | undefined
   readonly retry: Readonly<Record<string, Partial<RetryPolicy> | undefined>>
@@ -63,16 +64,15 @@ export function manifestOf(definition: ActorDefinition<unknown>): TypeManifest {
     // A method may be called `onRequest` too, and the name then means that method.
     exclusive: definition.exclusive?.map((name) => (Object.hasOwn(definition.methods, name) ? name : requestMethod)),
     shared: definition.shared,
-    queueCalls: definition.queueCalls,
-    alwaysCompensate: definition.alwaysCompensate,
+    synchronous: Object.keys(definition.methods).filter(
+      (name) => !isAsyncFunction(definition.methods[name]) && !definition.exclusive?.includes(name),
+    ),
+    webhooks: definition.webhooks,
     timeoutMs: definition.timeout ?? 30 * second,
     eventsMax: definition.eventsMax ?? 1000,
-    errors: definition.errors ?? 'all',
+    errors: definition.errors,
     concurrency: definition.concurrency ?? 10_000,
     callerId: definition.callerId,
-    strict: definition.strict,
-    children: definition.children,
-    reauthenticate: definition.reauthenticate,
     attempts: definition.attempts ?? 10,
     retryDelay: definition.retryDelay ?? 100,
     retry: definition.retry ?? {},
@@ -85,7 +85,6 @@ export class HostedType {
   readonly version: number
   readonly timeoutMs: number
   readonly internal: boolean | readonly string[]
-  readonly rules: Rules
   readonly #methods: ReadonlySet<string>
 
   constructor(manifest: TypeManifest) {
@@ -94,7 +93,6 @@ export class HostedType {
     this.version = manifest.version
     this.timeoutMs = manifest.timeoutMs
     this.internal = manifest.internal
-    this.rules = rulesOf(manifest)
     this.#methods = new Set(manifest.methods)
   }
 
@@ -134,9 +132,18 @@ export class HostedType {
     return this.manifest.shared?.includes(method) === true
   }
 
-  /** The rules of a run that has recorded this name. */
-  rulesOfRun(name: RulesName | undefined): RunRules {
-    return name === undefined ? this.rules.unrecorded : runRules[name]
+  isSynchronous(method: string): boolean {
+    return this.manifest.synchronous.includes(method)
+  }
+
+  /** Whether a call of this method passes `authenticate` and `authorize`. */
+  isGuarded(method: string | undefined): boolean {
+    return method !== requestMethod || this.manifest.webhooks === 'authenticated'
+  }
+
+  /** Whether this external caller sees only the text of a `PublicError`. */
+  hidesErrorsFrom({ isVisitor = false }: { readonly isVisitor?: boolean | undefined }): boolean {
+    return this.manifest.errors === undefined ? isVisitor : this.manifest.errors === 'public'
   }
 
   /** How many times a message or reminder for this method is tried. */

@@ -3,7 +3,6 @@
 import type { StepInfo } from './api/types.ts'
 import type { OutgoingMessage, StoredState, TurnResult } from './code.ts'
 import type { Outcome } from './protocol.ts'
-import type { RulesName } from './rules.ts'
 
 /** Starts the result of a job that has become a stored run, and is followed by the run's id. No value starts with it. */
 export const runMarker = '\0'
@@ -15,7 +14,6 @@ export const childSignal = 'end of '
 export interface RunStart extends Progress {
   readonly id: string
   readonly version: number
-  readonly rules?: RulesName | undefined
   readonly seed: string
   readonly entries: readonly JournalEntry[]
   readonly observations: readonly Observation[]
@@ -110,13 +108,15 @@ export interface NestedCall extends OutgoingMessage {
   readonly place?: string
   readonly count?: number
   /** Its number among the identical calls since the start of the method, which is how a plain call counts. */
-  readonly ordinal?: number
+  readonly ordinal?: number | undefined
   /** The index of the step that makes it. */
   readonly step?: number
   /** If the callee becomes a run, the reply is `runMarker`, and the caller gets this signal when that run ends. */
   readonly signal?: string | undefined
-  /** The callee has become a run, and the caller stays for it. See runtime/child-stays.ts. */
-  readonly stays?: boolean
+  /** The idempotency key under which the method made it before it had become a run. */
+  readonly key?: string | undefined
+  /** Whether its message or reminder has used its `Draws`, which must then be stored first. */
+  readonly hasDrawn?: boolean | undefined
 }
 
 export interface EntryRequest extends Pick<StepInfo, 'kind' | 'name'> {
@@ -157,6 +157,8 @@ export interface Checkpoint {
   readonly earlyResults?: readonly EarlyResult[]
   /** The entries that the method awaits, in the order in which they may take a signal. */
   readonly awaited: readonly number[]
+  /** After a cancellation: the entries that are not cancellable, which a deploy may have changed since they were stored. */
+  readonly shielded?: readonly number[] | undefined
   /**
    * An `idle` method can go on only when an entry ends. A `busy` one also waits for something in this turn, and a `ready` one has
    * outcomes to see. A `failing` one has thrown, and only records the ends of its steps.
@@ -187,6 +189,8 @@ export interface StepStart {
   /** The step's idempotency key. */
   readonly key: string
   readonly timeoutMs: number
+  /** What `ctx.now()` returns in each of its attempts. */
+  readonly time: number
 }
 
 export interface Continuation {

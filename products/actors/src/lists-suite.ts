@@ -1,4 +1,4 @@
-/** A test harness for exclusive and shared methods: the scripted strict type `s`, on a simulated clock. */
+/** A test harness for exclusive and shared methods: the scripted type `s`, on a simulated clock. */
 
 import type { TestContext } from 'node:test'
 import { defineActor, runsOf } from './api/index.ts'
@@ -13,7 +13,6 @@ export async function openLists(t: TestContext, options: object = {}, settings: 
   const typeWith = (more: object) =>
     defineActor({
       name: 's',
-      strict: true,
       state: () => ({ n: 0 }),
       exclusive: ['hold'],
       shared: ['peek'],

@@ -20,7 +20,7 @@ test('a nested call happens once through a downtime of days, and its reply goes 
     if (!isUp) throw new Error('the provider is down')
     ctx.state.n++
   })
-  await (await world.open([type, Counter])).get(type, 'a').run(script((ctx) => ctx.send(type, 'b').run(pay)))
+  await (await world.open([type, Counter])).get(type, 'a').other(script((ctx) => ctx.send(type, 'b').run(pay)))
   await world.pass(100)
   isUp = true
   let actors = await world.downtime(20 * day, [type, Counter])
@@ -50,7 +50,7 @@ test('a reminder that waits commits if it is replaced, but not if it is cancelle
   for (const id of ids) await actors.get(type, id).run(plan(0))
   await world.pass(200)
   await actors.get(type, 'replaced').run(plan(day))
-  await actors.get(type, 'cancelled').run(script((ctx) => ctx.cancelReminder('run')))
+  await actors.get(type, 'cancelled').other(script((ctx) => ctx.cancelReminder('run')))
   await actors.delete(type, 'deleted')
   open()
   await world.pass(200)
@@ -74,7 +74,7 @@ test('the only attempt of a reminder counts once it has run for 100 ms, and not 
   const { actors, changeLeader } = await world.host([type])
   let starts = 0
   const pay = script(() => new Promise(() => starts++))
-  await actors.get(type, 'a').run(script((ctx) => ctx.remind('run', { after: 0, args: [pay] })))
+  await actors.get(type, 'a').other(script((ctx) => ctx.remind('run', { after: 0, args: [pay] })))
   await world.pass(1)
   changeLeader()
   await world.pass(1000)
@@ -129,9 +129,9 @@ test('reminders and messages outlast a migration that throws or breaks the schem
   const ship = script((ctx) => {
     ctx.state.value = `${ctx.state.value ?? ''}x`
   })
-  await actors.get(type, 'a').run(script((ctx) => ctx.remind('run', { after: 500, args: [ship] })))
+  await actors.get(type, 'a').other(script((ctx) => ctx.remind('run', { after: 500, args: [ship] })))
   migrateWith(() => assert.fail('no coupon'))
-  await actors.get(type, 'b').run(script((ctx) => ctx.send(type, 'a').run(ship)))
+  await actors.get(type, 'b').other(script((ctx) => ctx.send(type, 'a').run(ship)))
   await world.pass(2000)
   assert.equal(await outcomeOf(actors.get(type, 'a').run(ship)), 'actors.method_failed')
   migrateWith(() => ({}))
@@ -201,10 +201,10 @@ test('a client that was away when it was disconnected stays out, even if its eve
   const { actors } = await world.host([type])
   const follow = (from?: string) => actors.events(type, 'a', from, t.signal, { connection: 'a secret' })
   const [{ position }] = await take(follow(), 1)
-  await actors.get(type, 'a').run(script((ctx) => ctx.disconnect(ctx.connections()[0].id, 'banned')))
+  await actors.get(type, 'a').other(script((ctx) => ctx.disconnect(ctx.connections()[0].id, 'banned')))
   await world.pass(5000)
   await assert.rejects(take(follow(position), 2), { code: 'actors.disconnected' })
-  for (let count = 0; count < 3; count++) await actors.get(type, 'a').run(script((ctx) => ctx.emit('later')))
+  for (let count = 0; count < 3; count++) await actors.get(type, 'a').other(script((ctx) => ctx.emit('later')))
   await assert.rejects(take(follow(position), 2), { code: 'actors.disconnected', message: /banned/ })
   assert.equal(connects, 1)
 })
@@ -238,7 +238,7 @@ test('a deleted sender leaves no key, and a delayed copy of its message is still
 test('event ids are not issued again in a new history, and the kept events go on without a gap', async (t) => {
   const { type, script } = scripted({ eventsMax: 3 })
   const { actors, changeLeader } = await new World(t).host([type])
-  const emit = () => actors.get(type, 'a').run(script((ctx) => ctx.emit('n', ++ctx.state.n)))
+  const emit = () => actors.get(type, 'a').other(script((ctx) => ctx.emit('n', ++ctx.state.n)))
   const follow = (from: string, count: number) => take(actors.subscribe(type, 'a', { from }), count)
   for (let count = 0; count < 3; count++) await emit()
   const last = (await follow('start', 3))[2].id
@@ -253,7 +253,7 @@ test('event ids are not issued again in a new history, and the kept events go on
   )
   assert.equal((await follow(last, 1))[0].data, 4)
   await assert.rejects(follow(String(Number(last) + 1), 1), { code: 'actors.events_expired' })
-  await actors.get(type, 'all lost').run(script((ctx) => ctx.emit('n')))
+  await actors.get(type, 'all lost').other(script((ctx) => ctx.emit('n')))
   await assert.rejects(take(actors.subscribe(type, 'all lost', { from: last }), 1), { code: 'actors.events_expired' })
 })
 
@@ -306,10 +306,10 @@ test('the keys that a method reads are loaded before it runs in another actor, o
   const world = new World(t)
   const actors = await world.open([type])
   const fill = script((ctx) => Array.from({ length: 50 }, (_, key) => ctx.keys.set(`${key}`, key)).length)
-  for (const id of 'abc') await actors.get(type, id).other(fill)
+  for (const id of 'abc') await actors.get(type, id).run(fill)
   const { blocked, loaded } = evictKeys(t, actors.store.owner)
   for (const id of 'ab') await actors.get(type, id).run(script((ctx) => ctx.keys.get('7')))
-  await actors.get(type, 'c').other(script((ctx) => ctx.keys.load(['9']).then(() => ctx.keys.get('9'))))
+  await actors.get(type, 'c').run(script((ctx) => ctx.keys.load(['9']).then(() => ctx.keys.get('9'))))
   assert.deepEqual([blocked, loaded.size], [['s a 7'], 3])
 })
 
@@ -343,7 +343,7 @@ test('a nested call that is refused does not delete the new actor that made it',
     await ctx.call(Strict, 'b').run(...([1] as never as []))
   })
   const failing = outcomeOf(actors.get(type, 'a').run(delegate))
-  await actors.get(type, 'a').run(script((ctx) => ++ctx.state.n))
+  await actors.get(type, 'a').other(script((ctx) => ++ctx.state.n))
   open()
   assert.deepEqual([await failing, (await actors.inspect(type, 'a')).state], ['actors.invalid', { n: 1 }])
 })
@@ -351,7 +351,7 @@ test('a nested call that is refused does not delete the new actor that made it',
 test('a subscriber whose position the store never reached is told at once', async (t) => {
   const { type, script } = scripted({ eventsMax: 3 })
   const { actors } = await new World(t).host([type])
-  await actors.get(type, 'a').run(script((ctx) => ctx.emit('n')))
+  await actors.get(type, 'a').other(script((ctx) => ctx.emit('n')))
   const [{ id }] = await take(actors.subscribe(type, 'a', { from: 'start' }), 1)
   const follow = (name: string, ahead: number) =>
     take(actors.subscribe(type, name, { from: String(Number(id) + ahead) }), 1)

@@ -3,10 +3,11 @@
 import assert from 'node:assert/strict'
 import { day } from '@orbitkv/base'
 import type { Actors } from './api/index.ts'
-import { type Context, initialState, type Outside, programTypes, type RuleSet } from './programs-suite.ts'
+import { type Context, initialState, type Outside, programTypes } from './programs-suite.ts'
 
 export * from './programs-suite.ts'
 export { compareRivals, type Rival, rivalTypes } from './rivals-suite.ts'
+export * from './serial-suite.ts'
 export { beatMs, type Dialect, Timeline, timedTypes } from './timeline-suite.ts'
 export { World } from './world-suite.ts'
 
@@ -45,7 +46,6 @@ export class RecordedOutside implements Outside {
 }
 
 export interface Subject {
-  readonly rules?: RuleSet
   /** Repeats a request until it has an answer. */
   ask<Value>(request: (actors: Actors) => Promise<Value>): Promise<Value>
   effectsOf(actor: string): string[] | Promise<string[]>
@@ -53,20 +53,13 @@ export interface Subject {
 }
 
 /** Runs the program of a seed on the actor `id`, and throws unless it does what it does as plain JavaScript. */
-export async function compareProgram(
-  seed: number,
-  id: string,
-  { rules = 'default', ask, effectsOf, delay }: Subject,
-): Promise<void> {
+export async function compareProgram(seed: number, id: string, { ask, effectsOf, delay }: Subject): Promise<void> {
   const method = seed % 3 === 0 ? 'reentrant' : 'exclusive'
   const result = await ask((actors) => resultOf(actors.call('program', id, method, [seed], { idempotencyKey: 'k' })))
   while ((await ask((actors) => actors.inspect('program', id))).outbox > 0) await delay(20)
   const stored = await ask((actors) => actors.call('program', id, 'stored'))
   const notes = await ask((actors) => actors.call('peer', id, 'notes'))
-  assert.deepEqual(
-    { seed, result, stored, notes, effects: await effectsOf(id) },
-    { seed, ...(await runPlainly(seed, rules)) },
-  )
+  assert.deepEqual({ seed, result, stored, notes, effects: await effectsOf(id) }, { seed, ...(await runPlainly(seed)) })
 }
 
 function resultOf(call: Promise<unknown>): Promise<unknown> {
@@ -74,7 +67,7 @@ function resultOf(call: Promise<unknown>): Promise<unknown> {
 }
 
 /** Messages arrive in the order in which they were sent, and only a step that fails takes its own back. */
-async function runPlainly(seed: number, rules: RuleSet): Promise<object> {
+async function runPlainly(seed: number): Promise<object> {
   const outside = new RecordedOutside(async () => {})
   const { Program, Peer } = programTypes(outside)
   const keys = new Map<string, unknown>()
@@ -136,7 +129,7 @@ async function runPlainly(seed: number, rules: RuleSet): Promise<object> {
       time += ms
     },
     async waitFor(name: string, options?: object) {
-      isRefusing = name === 'the end' && rules === 'strict'
+      isRefusing = name === 'the end'
       if (name === 'the end') return fail('actors.run_cancelled')
       if (name === 'edited') return signals.shift()
       return options === undefined ? never : undefined

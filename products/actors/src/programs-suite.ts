@@ -34,10 +34,6 @@ export interface Outside {
   stamp(): number
 }
 
-/** The members of a definition that select each set of rules. */
-export const ruleSets = { default: {}, wait: { children: 'wait' }, strict: { strict: true } } as const
-export type RuleSet = keyof typeof ruleSets
-
 /** A branch of a program, with its variables. */
 interface Scope {
   readonly ctx: Context
@@ -313,10 +309,9 @@ function peerOf(outside: Outside) {
   })
 }
 
-export function programTypes(outside: Outside, rules: RuleSet = 'default') {
+export function programTypes(outside: Outside) {
   const run = (ctx: Context, seed: number): Promise<string> => main(ctx, outside, seed)
   const Program = defineActor({
-    ...ruleSets[rules],
     name: 'program',
     codec: 'superjson',
     state: initialState,

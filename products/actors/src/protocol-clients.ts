@@ -29,14 +29,13 @@ export interface EventsReply {
   readonly caller?: string | undefined
   /** The type has `authorize`, so the gateway must check each subscriber before it passes the page on. */
   readonly isGuarded?: boolean
-  /** The type has `reauthenticate: false`, so the gateway does not authenticate its subscribers again. */
-  readonly keepsCallers?: boolean
 }
 
 /** An open subscription or connection. `caller` is the result of `authenticate`, as JSON text. */
 export interface Reader {
   readonly kind: 'subscribe' | 'connect'
   readonly caller: string | undefined
+  readonly isVisitor?: boolean | undefined
 }
 
 /** Asks whether readers may still receive the actor's events. The reply has the refusal of each, or null. */

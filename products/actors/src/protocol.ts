@@ -37,6 +37,10 @@ export interface Idempotency {
    * key, the call is a repetition.
    */
   readonly formerKey?: string | undefined
+  /** Nothing repeats the call unless it becomes a run, so only then does it get a receipt. */
+  readonly isOnlyForRun?: true | undefined
+  /** The starts of the digests of the keys under which earlier attempts of a step called this method. None may have written. */
+  readonly replaces?: readonly string[] | undefined
 }
 
 /** The sender of an external request. */
@@ -46,6 +50,10 @@ export interface Sender {
   readonly connection?: string | undefined
   /** The headers of its HTTP request or WebSocket handshake, as JSON text. */
   readonly headers?: string | undefined
+  /** Whether it has come through a handler or with a token. */
+  readonly isVisitor?: boolean | undefined
+  /** Tells its WebSocket or HTTP request from those of others who have the same headers. */
+  readonly visit?: string | undefined
   /** The caller of the stream that this one resumes. */
   readonly resumedAs?: string | undefined
 }
@@ -60,6 +68,8 @@ export interface CallRequest extends ActorName, Sender {
   readonly after?: string | undefined
   /** Identifies the call's streamed output. */
   readonly streamId?: string | undefined
+  /** Asks for a `PositionedReply`, where the shard knows the position. */
+  readonly wantsPosition?: boolean | undefined
   /** Present for a nested call. */
   readonly origin?: Origin
   /** The W3C trace context of the caller's span, if the call is traced. */
@@ -70,20 +80,24 @@ export interface CallRequest extends ActorName, Sender {
   readonly traceHops?: number | undefined
 }
 
+/** A result, and the sequence number of the actor's last event as of that result. */
+export interface PositionedReply {
+  readonly result: string
+  readonly position: number
+}
+
 export interface Origin {
   /** The calling actors that stay locked until this call returns, outermost first. This is used to detect deadlocks. */
   readonly chain: readonly ActorName[]
   readonly depth: number
   readonly parent?: Parent | undefined
-  /** How long the reply `runMarker` is held back while the run only takes steps. An older node replies at once. */
-  readonly stayMs?: number | undefined
-  /** After how long a call that waits for an exclusive method is stored as a queued run. It needs `queueCalls` and cluster version 8. */
+  /** After how long a call that waits for another run is stored as a queued run. */
   readonly queueMs?: number | undefined
   /** Comes with `queueMs`, and tells the parent from a later run with the same id. */
   readonly parentSequence?: number | undefined
-  /** The parent is strict and cancelled, so the call fails instead of becoming a run. */
+  /** The parent is cancelled, so the call fails instead of becoming a run. */
   readonly isCancelled?: boolean | undefined
-  /** The places of the exclusive methods that wait for this call, also through children. */
+  /** The tokens of the methods that wait for this call, also through children. */
   readonly holders?: readonly string[] | undefined
 }
 
@@ -91,6 +105,8 @@ export interface Origin {
 export interface Parent extends ActorName {
   readonly run: string
   readonly signal: string
+  /** It holds its actor meanwhile. */
+  readonly holds?: true
 }
 
 /** Deletes an actor. The reply is the text `true` or `false`, for whether it existed. */
@@ -119,6 +135,8 @@ export interface DeliverRequest extends ActorName {
   readonly kind: 'deliver'
   readonly sender: ActorName
   readonly messages: readonly Message[]
+  /** `DeliverReply.tried` of the last delivery. */
+  readonly tried?: number | undefined
 }
 
 export interface DeliverReply {
@@ -126,6 +144,8 @@ export interface DeliverReply {
   readonly done: number
   /** The retry delay, if the next message failed. */
   readonly retryMs?: number
+  /** Present if the next message waits for a run. The messages up to this sequence number have had their chance to overtake it. */
+  readonly tried?: number
 }
 
 /**
@@ -184,8 +204,6 @@ export interface WaitsReply {
   readonly callees: readonly ActorName[]
   /** The actors whose nested calls wait in its mailbox. */
   readonly callers: readonly ActorName[]
-  /** The callees and children of all its calls, including the reentrant ones. */
-  readonly awaited?: readonly ActorName[]
   /** The `Origin.holders` of the calls and runs that are queued behind `holder`. */
   readonly queuedCallers?: readonly string[]
   readonly wantsChild?: boolean
@@ -225,6 +243,7 @@ export interface RunRequest extends ActorName {
   readonly run: string
   /** The reply to `find` has the result as text. */
   readonly action: 'get' | 'find' | 'cancel' | 'retry' | { readonly name: string; readonly value: string }
+  readonly force?: boolean | undefined
   readonly idempotency?: Idempotency | undefined
 }
 

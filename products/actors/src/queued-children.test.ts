@@ -1,4 +1,4 @@
-/** A run's call of an exclusive method that has to wait for its turn, with `queueCalls`. */
+/** A run's call of an exclusive method that has to wait for its turn. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -9,7 +9,7 @@ import { gate, outcomeOf, type Script, scripted } from './world-suite.ts'
 const timeout = 1000
 
 async function open(...args: Parameters<typeof openLists>) {
-  const lists = await openLists(args[0], { timeout, queueCalls: true, ...args[1] })
+  const lists = await openLists(args[0], { timeout, ...args[1] })
   const { world, type, call, script } = lists
   return {
     ...lists,
@@ -101,42 +101,40 @@ test('a cycle of holders through a child is broken', async (t) => {
   assert.deepEqual([await resultOn('a'), await resultOn('b')], ['ran', 'actors.deadlock'])
 })
 
-for (const strict of [true, false]) {
-  test(`a child does not begin once its parent is cancelled: ${strict ? 'strict' : 'default'} parent`, async (t) => {
-    const { world, type, script, start, go, log, note } = await open(t)
-    const parents = scripted({ name: 'parent', strict, timeout, queueCalls: true })
-    await world.downtime(0, [type, parents.type])
-    const parent = { ...job, type: 'parent' }
-    const charge = script(note('charged'))
-    const checkout = parents.script(async (ctx) => {
-      await ctx.step('reserve', () => {})
-      await ctx
-        .call(type, 'a')
-        .hold(charge)
-        .catch(() => undefined)
-      if (lingers) await ctx.step('undo', () => undone.opened, { cancellable: false, timeout: 100 * timeout })
-    })
-    const begin = parents.script((ctx) => ctx.start('job', { method: 'run', args: [checkout] }))
-    let lingers = false
-    let undone = gate()
-    // The cancellation comes before or after the call is stored as a child. The parent then ends, compensates or starts anew.
-    for (const cancelMs of [timeout / 2, 2 * timeout]) {
-      for (const sequel of ['ends', 'lingers', 'starts anew']) {
-        lingers = sequel === 'lingers'
-        undone = gate()
-        await start(waitForGo)
-        await world.actors.call('parent', 'a', 'run', [begin])
-        await world.pass(cancelMs)
-        assert.equal(await world.actors.runs.cancel(parent), true)
-        await world.pass(2 * timeout)
-        if (sequel === 'starts anew') await world.actors.call('parent', 'a', 'run', [begin])
-        await world.pass(2 * timeout)
-        await go()
-        await world.pass(100)
-        undone.open()
-        await world.pass(100)
-        assert.deepEqual(log.splice(0), sequel === 'starts anew' ? ['charged'] : [], `${cancelMs} ${sequel}`)
-      }
-    }
+test('a child does not begin once its parent is cancelled', async (t) => {
+  const { world, type, script, start, go, log, note } = await open(t)
+  const parents = scripted({ name: 'parent', timeout })
+  await world.downtime(0, [type, parents.type])
+  const parent = { ...job, type: 'parent' }
+  const charge = script(note('charged'))
+  const checkout = parents.script(async (ctx) => {
+    await ctx.step('reserve', () => {})
+    await ctx
+      .call(type, 'a')
+      .hold(charge)
+      .catch(() => undefined)
+    if (lingers) await ctx.step('undo', () => undone.opened, { cancellable: false, timeout: 100 * timeout })
   })
-}
+  const begin = parents.script((ctx) => ctx.start('job', { method: 'run', args: [checkout] }))
+  let lingers = false
+  let undone = gate()
+  // The cancellation comes before or after the call is stored as a child. The parent then ends, compensates or starts anew.
+  for (const cancelMs of [timeout / 2, 2 * timeout]) {
+    for (const sequel of ['ends', 'lingers', 'starts anew']) {
+      lingers = sequel === 'lingers'
+      undone = gate()
+      await start(waitForGo)
+      await world.actors.call('parent', 'a', 'run', [begin])
+      await world.pass(cancelMs)
+      assert.equal(await world.actors.runs.cancel(parent), true)
+      await world.pass(2 * timeout)
+      if (sequel === 'starts anew') await world.actors.call('parent', 'a', 'run', [begin])
+      await world.pass(2 * timeout)
+      await go()
+      await world.pass(100)
+      undone.open()
+      await world.pass(100)
+      assert.deepEqual(log.splice(0), sequel === 'starts anew' ? ['charged'] : [], `${cancelMs} ${sequel}`)
+    }
+  }
+})

@@ -3,11 +3,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { runsOf, TerminalError } from './api/index.ts'
-import { inEmptyContext } from './empty-context.ts'
 import { hang, job, runWorld } from './run-suite.ts'
 import { outcomeOf, type Script, scripted, World } from './world-suite.ts'
 
-test('a failed child that only takes steps leaves its parent unchanged until a retry', async (t) => {
+test('a parent commits when it awaits its child, and its retry retries that child', async (t) => {
   const { world, type, script, start, runs, outcome, state } = await runWorld(t)
   let isOpen = false
   const pay = script((ctx) =>
@@ -15,7 +14,7 @@ test('a failed child that only takes steps leaves its parent unchanged until a r
   )
   await start((ctx) => ++ctx.state.n && ctx.call(type, 'bank').run(pay))
   assert.match(String(await outcome()), /closed/)
-  assert.deepEqual(await state(), { n: 0 })
+  assert.deepEqual(await state(), { n: 1 })
   isOpen = true
   await runs().retry(job)
   assert.deepEqual([await outcome(), await state()], [true, { n: 1 }])
@@ -33,39 +32,7 @@ test('a reentrant parent commits, and lets other calls run while its child takes
   assert.deepEqual([await outcome(), await rival], [2, 2])
 })
 
-test('nested calls of other actors wait for a parent that stays, but a child may call it back', async (t) => {
-  const { world, type, script, start, call, outcome } = await runWorld(t)
-  const read = script((ctx) => ctx.state.n)
-  const ask: Script = (ctx) => ctx.call(type, 'a').run(read)
-  const childOf = (id: string, code: Script): Script => {
-    const index = script(code)
-    return (ctx) => ctx.call(type, id).run(index)
-  }
-  const slow = childOf('b', (ctx) => ctx.step('pay', () => world.clock.sleep(1000)))
-  await start(async (ctx) => (await slow(ctx)) ?? ++ctx.state.n)
-  const rival = call(ask, 'rival')
-  assert.deepEqual([await outcome(1100), await rival], [1, 1])
-  const grandchild = childOf('c', (ctx) => ctx.step('ask', () => ask(ctx)))
-  await start(childOf('b', (ctx) => ctx.step('first', () => {}).then(() => grandchild(ctx))))
-  assert.deepEqual([await outcome(200), world.errors], [1, []])
-})
-
-test("a step's call outside ctx releases its ancestors at once, or before its timeout if it cannot be traced", async (t) => {
-  const { world, type, script, start, call, outcome } = await runWorld(t, { attempts: 1 })
-  const ask = () => call((ctx) => ctx.state.n)
-  let count = 0
-  for (const work of [ask, () => inEmptyContext(ask)]) {
-    const leaf = script((ctx) => ctx.step('ask', work, { timeout: 1500 }))
-    const middle = script((ctx) => ctx.step('first', () => {}).then(() => ctx.call(type, 'c').run(leaf)))
-    for (const child of [leaf, middle]) {
-      await start((ctx) => ++ctx.state.n && ctx.call(type, 'b').run(child))
-      assert.equal(await outcome(work === ask ? 200 : 1100), ++count)
-    }
-  }
-  assert.deepEqual(world.errors, [])
-})
-
-test('a parent is released before its timeout, by a restart, and by its cancellation', async (t) => {
+test('a parent waits for its child past its timeout and a restart, and until its cancellation', async (t) => {
   const { world, type, script, start, call, runs, outcome, state, restart } = await runWorld(t, { timeout: 1000 })
   let attempts = 0
   const long = script((ctx) => ctx.step('long', () => ++attempts % 2 === 0 || assert.fail(), { retryDelay: 3000 }))
@@ -184,22 +151,7 @@ for (const waiter of ['caller', 'method', 'message', 'step'] as const) {
   })
 }
 
-test('an untraced call that waits behind a stay names the setting that lets it in', async (t) => {
-  const warn = t.mock.method(process, 'emitWarning', () => {})
-  for (const reentrant of [true, false]) {
-    const { world, type, script, start, call } = await runWorld(t, { name: 'order', reentrant })
-    let answer: unknown
-    const ask = async () => (answer = await inEmptyContext(() => call((ctx) => ctx.state.n)))
-    const child = script((ctx) => ctx.step('ask', () => world.clock.sleep(10).then(ask), { timeout: 3000 }))
-    await start((ctx) => ++ctx.state.n && ctx.call(type, 'b').run(child))
-    await world.pass(1000)
-    const isReported = warn.mock.calls.some((call) => /order.*set reentrant/.test(String(call.arguments[0])))
-    assert.deepEqual([answer, isReported], reentrant ? [1, false] : [undefined, true])
-    await world.pass(2000)
-  }
-})
-
-test('a stay allows as many effects after each child as a wait does, also in a replay', async (t) => {
+test('a parent may have as many effects after each child as a call may, also in a replay', async (t) => {
   const { world, type, script, start, runs, outcome, restart } = await runWorld(t)
   const received: number[] = []
   const notes = Array.from({ length: 1500 }, (_, row) => script(() => received.push(row)))
@@ -234,29 +186,4 @@ test('more messages than one revision can number keep their order before the nex
     return ctx.step('last', () => send(1200, 1201))
   })
   assert.deepEqual([await outcome(), received], [1, Array.from(notes.keys())])
-})
-
-test('a stay ends before a call that has waited since an earlier step is refused, or the mailbox is full', async (t) => {
-  const { world, type, script, start, call } = await runWorld(t, { timeout: 2000 }, { mailboxMax: 10 })
-  const child = script((ctx) => ctx.step('work', () => world.clock.sleep(1500)))
-  await start((ctx) => ctx.step('first', () => world.clock.sleep(1000)).then(() => ctx.call(type, 'b').run(child)))
-  const calls = [outcomeOf(call(() => 'served'))]
-  await world.pass(3000)
-  await start((ctx) => ctx.call(type, 'b').run(child))
-  for (let count = 0; count < 12; count++) await world.pass(calls.push(outcomeOf(call(() => 'served'))) && 0)
-  await world.pass(2000)
-  assert.deepEqual(await Promise.all(calls), Array(13).fill('served'))
-})
-
-test('the nested calls before and after a stay do not share one timeout', async (t) => {
-  const { world, type, script, start, outcome } = await runWorld(t, { timeout: 1000 })
-  const child = script((ctx) => ctx.step('work', () => world.clock.sleep(100)))
-  const slow = script(() => world.clock.sleep(700))
-  let passes = 0
-  await start(async (ctx) => {
-    passes++
-    for (const callee of [slow, child, slow]) await ctx.call(type, 'b').run(callee)
-    return passes
-  })
-  assert.equal(await outcome(2000), 1)
 })

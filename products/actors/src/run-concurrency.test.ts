@@ -41,7 +41,7 @@ test('a step that has no part in the changes of its sibling survives its failure
       ctx.step('receipt', () => ctx.keys.set('sent', starts.push('receipt')), { once: true }),
     ]).then(() => [ctx.state.n, ctx.keys.get('sent')]),
   )
-  await actors.get(type, 'a').run(script((ctx) => ctx.start('job', { method: 'run', args: [both] })))
+  await actors.get(type, 'a').other(script((ctx) => ctx.start('job', { method: 'run', args: [both] })))
   await world.pass(100)
   changeLeader()
   await world.pass(3000)
@@ -149,7 +149,7 @@ for (const mishap of ['crash', 'failure']) {
       await Promise.all([step, ctx.sleep(100).then(() => add(10))])
       return ctx.keys.get('sum')
     })
-    await actors.get(type, 'a').run(script((ctx) => ctx.start('job', { method: 'run', args: [both] })))
+    await actors.get(type, 'a').other(script((ctx) => ctx.start('job', { method: 'run', args: [both] })))
     await world.pass(150)
     if (mishap === 'crash') changeLeader()
     await world.pass(3000)
@@ -222,8 +222,7 @@ test('a step that changes an argument or an earlier result is warned of, unless 
   ])
 })
 
-test('a run may read more keys than a journal keeps, and is warned', async (t) => {
-  const warnings = t.mock.method(process, 'emitWarning', () => {})
+test('a run that reads more keys than a journal keeps fails', async (t) => {
   const { start, call, outcome } = await runWorld(t)
   await call((ctx) => [...'ab'].map((key) => ctx.keys.set(key, key.repeat(900_000))).length)
   await start(async (ctx) => {
@@ -232,6 +231,5 @@ test('a run may read more keys than a journal keeps, and is warned', async (t) =
     await ctx.sleep(1)
     return ctx.step('upload', () => chars)
   })
-  assert.equal(await outcome(), 36_000_000)
-  assert.match(String(warnings.mock.calls[0].arguments[0]), /read large keys inside a step/)
+  assert.match(String(await outcome()), /what a run reads outside its steps exceeds the limit/)
 })

@@ -1,10 +1,11 @@
 /** Runs drop nothing that they have accepted: signals, cancellations, retries and children. And they can be found. */
 
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { test } from 'node:test'
 import { day, hour } from '@orbitkv/base'
 import { actorErrors, TerminalError } from './api/index.ts'
-import { hang, job, runWorld } from './run-suite.ts'
+import { job, runWorld } from './run-suite.ts'
 import { keyspaces, runIndexKeyspace } from './storage/keys.ts'
 import { Counter, type Script } from './world-suite.ts'
 
@@ -50,11 +51,11 @@ test('every branch compensates and commits, however often the run is cancelled',
       [100, 300].map(async (ms) => {
         ctx.state.n += ms
         try {
-          await ctx.step('pay', hang, { once: true })
+          await ctx.step('pay', ({ signal }) => once(signal, 'abort').then(() => assert.fail()), { once: true })
         } catch (error) {
           ctx.state.value = Object(error).details.isInDoubt
-          await ctx.step('refund', () => world.clock.sleep(50))
-          await ctx.sleep(ms)
+          await ctx.step('refund', () => world.clock.sleep(50), { cancellable: false })
+          await ctx.sleep(ms, { cancellable: false })
           throw error
         } finally {
           ctx.state.n -= ms
@@ -92,16 +93,17 @@ test('a cancellation waits for steps that are not cancellable, and for their fur
   assert.deepEqual([await state(), attempts], [{ n: 2 }, 3])
 })
 
-test('a loop that goes on after a cancellation can be cancelled again', async (t) => {
-  const { world, start, runs, state } = await runWorld(t)
-  await start(async (ctx) => {
-    for (;;) await ctx.waitFor('task').catch(() => ctx.state.n++)
-  })
-  for (let cancels = 0; cancels < 3; cancels++)
-    await runs()
-      .cancel(job)
-      .then(() => world.pass(10))
-  assert.deepEqual(await state(), { n: 3 })
+test('a refused compensation fails its run, and a retry takes it once the code has made it not cancellable', async (t) => {
+  const { start, runs, outcome } = await runWorld(t)
+  let cancellable = true
+  await start((ctx) => ctx.waitFor('shipped').catch(() => ctx.step('refund', () => 'refunded', { cancellable })))
+  await runs().cancel(job)
+  assert.match(String(await outcome(10)), /so step refund did not begin/)
+  await runs().retry(job)
+  assert.match(String(await outcome(10)), /so step refund did not begin/)
+  cancellable = false
+  await runs().retry(job)
+  assert.equal(await outcome(10), 'refunded')
 })
 
 test('a retry repeats the read that made a run fail, and no call that took effect', async (t) => {

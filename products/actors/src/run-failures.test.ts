@@ -30,11 +30,13 @@ test('a run that makes progress between its interruptions outlasts any number of
 })
 
 test('a run that replaces a failed one inherits neither its journal nor its signals', async (t) => {
-  const { start, outcome, runs } = await runWorld(t)
+  const { start, call, script, outcome, runs } = await runWorld(t)
   await start(failing)
   await runs().signal(job, 'approval')
   await outcome()
-  await start((ctx) => ctx.waitFor('approval'))
+  await call((ctx) =>
+    ctx.start('job', { method: 'run', args: [script((ctx) => ctx.waitFor('approval'))], replace: true }),
+  )
   assert.equal(await outcome(), 'waiting')
   assert.deepEqual(
     (await runs().get(job))?.steps.map(({ name }) => name),
@@ -52,16 +54,16 @@ test('a timer that was read before its run failed does not delete the run', asyn
   assert.equal((await runs().find(job))?.status, 'failed')
 })
 
-test('a start over a failed run is reported, or refused until that run is cancelled', async (t) => {
+test('a start over a failed run is refused until an operator cancels that run', async (t) => {
   const { world, script, call, start, outcome, runs } = await runWorld(t)
-  const careful: Script = (ctx) => ctx.start('job', { method: 'run', args: [script(() => 'new')], replace: false })
-  for (let starts = 0; starts < 2; starts++) await start(failing).then(() => outcome())
-  assert.match(String(world.errors[1]), /replaced the failed run job of s\/a.* replace: false/)
+  const careful: Script = (ctx) => ctx.start('job', { method: 'run', args: [script(() => 'new')] })
+  await start(failing).then(() => outcome())
+  await call((ctx) => ctx.cancelRun('job'))
   await assert.rejects(call(careful), { code: 'actors.run_failed' })
   assert.equal((await runs().get(job))?.stepCount, 3)
   await runs().cancel(job)
   await call(careful)
-  assert.deepEqual([await outcome(), world.errors.length], ['new', 3])
+  assert.deepEqual([await outcome(), world.errors.length], ['new', 1])
 })
 
 test('the failure of a step keeps a numeric code', async (t) => {
@@ -76,17 +78,18 @@ test('the failure of a step keeps a numeric code', async (t) => {
   assert.deepEqual(await outcome(), [11_000, 0])
 })
 
-test('a cancelled reminder commits only with interrupt: false, which its error names', async (t) => {
+test('a cancelled reminder commits nothing, and interrupt: false is refused', async (t) => {
   const { world, script, call, state } = await runWorld(t, { reentrant: true })
   const args = [script((ctx) => ctx.wait(world.clock.sleep(200)).then(() => ctx.state.n++))]
-  for (const interrupt of [true, false]) {
-    await call((ctx) => ctx.remind('run', { after: 0, every: 300, args }))
-    await world.pass(100)
-    await call((ctx) => ctx.cancelReminder('run', { interrupt }))
-    await world.pass(1000)
-    assert.deepEqual([await state(), world.errors.length], [{ n: interrupt ? 0 : 1 }, 1])
-  }
-  assert.match(String(world.errors), /interrupt: false/)
+  await call((ctx) => ctx.remind('run', { after: 0, every: 300, args }))
+  await world.pass(100)
+  await assert.rejects(
+    call((ctx) => Object(ctx).cancelReminder('run', { interrupt: false })),
+    /interrupt must be left out/,
+  )
+  await call((ctx) => ctx.cancelReminder('run'))
+  await world.pass(1000)
+  assert.deepEqual([await state(), world.errors.length], [{ n: 0 }, 1])
 })
 
 test("the objects that an error holds do not displace the rest of a step's result", async (t) => {
@@ -151,8 +154,7 @@ test('a retry does not repeat a failed step or child after a step has compensate
   assert.deepEqual([charges, await world.actors.get(Counter, 'seats').read()], [2, 2])
 })
 
-test('a retry warns if it repeats a step after whose failure the method has made a call', async (t) => {
-  const warn = t.mock.method(process, 'emitWarning', () => {})
+test('a retry needs force if it repeats a step after whose failure the method has made a call', async (t) => {
   const { start, runs, outcome } = await runWorld(t, { attempts: 1 })
   for (const actor of ['plain', 'saga']) {
     let charges = 0
@@ -166,9 +168,8 @@ test('a retry warns if it repeats a step after whose failure the method has made
       }
     }, actor)
     await outcome(100, actor)
-    await runs().retry({ ...job, actor })
+    if (actor === 'saga') await assert.rejects(runs().retry({ ...job, actor }), /a call followed its failed step pay/)
+    await runs().retry({ ...job, actor }, { force: actor === 'saga' })
     assert.equal(await outcome(100, actor), 1)
-    const warnings = warn.mock.calls.map((call) => call.arguments[0]).join()
-    assert.equal(/compensating call in a step/.test(warnings), actor === 'saga')
   }
 })

@@ -11,7 +11,7 @@ type Context = Parameters<Script>[0]
 
 /** `send` calls a method of another actor, which notes a word. That call waits for `busy`, and fails while `outside.isDown`. */
 async function open(t: TestContext, options: object = {}) {
-  const lists = await openLists(t, { alwaysCompensate: true, ...options })
+  const lists = await openLists(t, options)
   const { type, script, log, call } = lists
   const outside = { isDown: false, busy: Promise.resolve() }
   const work = (word: string) => (outside.isDown ? Promise.reject(new TerminalError('down')) : log.push(word))
@@ -24,7 +24,7 @@ async function open(t: TestContext, options: object = {}) {
   return { ...lists, outside, work, send, cancel: () => call('peek', (ctx) => ctx.cancelRun('job')) }
 }
 
-for (const rules of [{}, { strict: false, exclusive: undefined, shared: undefined }]) {
+for (const rules of [{}, { exclusive: undefined, shared: undefined }]) {
   for (const fails of [false, true]) {
     test(`a run that is cancelled during its first call compensates: ${JSON.stringify({ ...rules, failover: fails })}`, async (t) => {
       const { world, type, start, outside, send, work, log, find } = await open(t, rules)
@@ -106,7 +106,7 @@ test('a failed run that a shared method has cancelled only compensates when it i
   }
 })
 
-test('a retry is reported once if, and only if, what its run has read has changed by its turn', async (t) => {
+test('a retry fails if, and only if, what its run has read has changed by its turn', async (t) => {
   const reads: [Script, Script, number][] = [
     [(ctx) => ctx.state.n, (ctx) => ctx.state.n++, 1],
     [(ctx) => ctx.keys.get('receipt'), (ctx) => ctx.keys.set('receipt', 1), 1],
@@ -114,13 +114,8 @@ test('a retry is reported once if, and only if, what its run has read has change
     [(ctx) => ctx.keys.list({ prefix: 'receipt ' }), (ctx) => ctx.keys.set('other', 1), 0],
     [(ctx) => ctx.keys.set('own', [ctx.keys.get('own'), ++ctx.state.n].length), () => {}, 0],
   ]
-  const reports: unknown[] = []
-  t.mock.method(process, 'emitWarning', (warning: unknown) => void reports.push(Object(warning).code))
   for (const [read, change, reportCount] of reads) {
-    const failures: string[] = []
-    const { world, start, go, outside, work, log } = await open(t, {
-      onError: (error: Error) => failures.push(Object(error).code),
-    })
+    const { world, start, go, outside, work, log } = await open(t)
     outside.isDown = true
     await start(async (ctx) => {
       read(ctx)
@@ -133,11 +128,15 @@ test('a retry is reported once if, and only if, what its run has read has change
     await go('rival')
     await world.pass(200)
     assert.deepEqual(
-      [log, reports.splice(0)],
-      [['charged'], Array(reportCount).fill('actors.stale_retry')],
+      [log, /retry .* is refused/.test(String(world.errors))],
+      reportCount ? [[], true] : [['charged'], false],
       String(read),
     )
-    assert.ok(!failures.includes('actors.stale_retry'))
+    if (reportCount === 0) continue
+    await assert.rejects(runsOf(world.actors).retry(job), { code: 'actors.stale_retry' })
+    await runsOf(world.actors).retry(job, { force: true })
+    await world.pass(200)
+    assert.deepEqual(log, ['charged'])
   }
 })
 

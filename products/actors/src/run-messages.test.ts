@@ -25,7 +25,7 @@ async function begin(
       world,
     ),
   )
-  await actors.get(type, 'a').run(script((ctx) => ctx.start('job', { method: 'run', args: [run] })))
+  await actors.get(type, 'a').other(script((ctx) => ctx.start('job', { method: 'run', args: [run] })))
   return { world, received, changeLeader }
 }
 

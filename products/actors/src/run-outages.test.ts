@@ -12,7 +12,7 @@ const timeout = 400
 const add: Script = (ctx) => outcomeOf(ctx.call(Counter, 'c').add(1))
 
 async function host(t: TestContext) {
-  const { type, script } = scripted({ strict: true, timeout, attempts: 1 })
+  const { type, script } = scripted({ timeout, attempts: 1 })
   const world = new World(t)
   const { actors, router, startCalleesLate } = await world.host([type, Counter])
   const call = (code: Script) => actors.call('s', 'a', 'run', [script(code)], { idempotencyKey: String(script(code)) })

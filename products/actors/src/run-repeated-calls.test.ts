@@ -38,7 +38,7 @@ async function gatedWorld(t: TestContext, options: object = {}) {
     ledger: (ctx: Context) => ctx.call(Ledger, 'l'),
     async start(code: Script) {
       const args = [script(async (ctx) => void (await code(ctx)))]
-      await actors.get(type, 'a').run(script((ctx) => ctx.start('job', { method: 'run', args })))
+      await actors.get(type, 'a').other(script((ctx) => ctx.start('job', { method: 'run', args })))
       await world.pass(1)
     },
     async open(...names: string[]) {
@@ -68,7 +68,7 @@ async function gatedWorld(t: TestContext, options: object = {}) {
   }
 }
 
-for (const [rules, options] of Object.entries({ default: {}, strict: { strict: true } })) {
+for (const [rules, options] of Object.entries({ default: {}, exclusive: { exclusive: ['run'] } })) {
   for (const method of ['add', 'addLater'] as const) {
     test(`a call of ${method} takes effect once if another branch then sleeps before it, ${rules} rules`, async (t) => {
       const { start, after, ledger, open, interrupt, end } = await gatedWorld(t, options)

@@ -48,7 +48,7 @@ test('a step has its own timeout and delay, which do not disturb the steps besid
   await start(async (ctx) => {
     const slow = () => ctx.step('slow', () => world.clock.sleep(++slowStarts && 1500), { timeout: 2000 })
     const options = { timeout: 100, attempts: 2, retryDelay: 700 }
-    const stuck = ctx.step('stuck', () => starts.push(ctx.now()) && hang(), options)
+    const stuck = ctx.step('stuck', () => starts.push(world.clock.now()) && hang(), options)
     const [code] = await Promise.all([stuck.catch((error) => error.details.code), slow()])
     await slow()
     return code

@@ -1,16 +1,19 @@
-/** The rules that `strict` and `children` select. ../scenarios/strict.txt and timed-runs.test.ts test them too. */
+/** The rules of runs. ../scenarios/turns.txt and the generated programs test them too. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { defineActor, TerminalError } from './api/index.ts'
-import { job, runWorld } from './run-suite.ts'
+import { runWorld } from './run-suite.ts'
 import { outcomeOf, type Script } from './world-suite.ts'
 
-test('contradictory or unknown rules are refused', () => {
+test('an option is refused unless it has the value that is the rule', () => {
   const cases = [
-    [{ strict: 1 }, /strict must be true or false/],
-    [{ children: 'stay' }, /children must be wait/],
-    [{ strict: true, reauthenticate: false }, /reauthenticate cannot be false with strict/],
+    [{ strict: false }, /strict cannot be false; remove the option/],
+    [{ children: 'stay' }, /children cannot be stay/],
+    [{ queueCalls: false }, /queueCalls cannot be false/],
+    [{ alwaysCompensate: false }, /alwaysCompensate cannot be false/],
+    [{ reauthenticate: false }, /return repetition.caller/],
+    [{ onRequest() {}, authorize() {} }, /set webhooks/],
   ] as const
   for (const [options, message] of cases) {
     assert.throws(() => defineActor({ name: 'a', state: () => ({}), methods: {}, ...(options as object) }), message)
@@ -18,7 +21,10 @@ test('contradictory or unknown rules are refused', () => {
 })
 
 test('a parent that waits for its children keeps what it has noted when one fails', async (t) => {
-  for (const options of [{ children: 'wait' }, { strict: true }]) {
+  for (const options of [
+    {},
+    { strict: true, children: 'wait', queueCalls: true, alwaysCompensate: true, reauthenticate: true },
+  ]) {
     const { world, type, script, start, outcome, state } = await runWorld(t, options)
     const pay = script((ctx) =>
       ctx.step('pay', () =>
@@ -34,8 +40,9 @@ test('a parent that waits for its children keeps what it has noted when one fail
 })
 
 for (const reentrant of [false, true]) {
+  const options = reentrant ? { reentrant } : { exclusive: ['run'] }
   test(`all waiting calls run before a further step, which a cancellation leaves in no doubt: reentrant ${reentrant}`, async (t) => {
-    const { world, start, call, outcome } = await runWorld(t, { strict: true, reentrant })
+    const { world, start, type, script, outcome } = await runWorld(t, options)
     const log: unknown[] = []
     await start((ctx) => {
       const mail = (ms: number) => ctx.step('mail', () => world.clock.sleep(log.push(ms) && ms), { once: true })
@@ -48,14 +55,14 @@ for (const reentrant of [false, true]) {
       () => world.clock.sleep(1500),
     ]
     for (const [index, code] of scripts.entries())
-      void call(async (ctx) => [await code(ctx), log.push(`call ${index}`)].length)
+      void world.actors.get(type, 'a').other(script(async (ctx) => [await code(ctx), log.push(`call ${index}`)].length))
     assert.match(String(await outcome(2000)), /was cancelled; its finished steps remain$/)
     assert.deepEqual([log, world.errors], [[100, 200, 'call 0', 'call 1', 'call 2'], []])
   })
 }
 
-test('a strict run goes on although calls keep coming', async (t) => {
-  const { world, start, call, outcome } = await runWorld(t, { strict: true })
+test('a run that lets calls in goes on although they keep coming', async (t) => {
+  const { world, start, call, outcome } = await runWorld(t, { exclusive: ['run'] })
   let isDone = false
   const keepCalling = async (): Promise<void> => {
     while (!isDone) await call(() => world.clock.sleep(10))
@@ -74,24 +81,11 @@ test('a strict run goes on although calls keep coming', async (t) => {
   await callers
 })
 
-test('a strict start refuses a failed run, unless it is told to replace it', async (t) => {
-  const { script, call, start, outcome } = await runWorld(t, { strict: true })
+test('a start refuses a failed run, unless it is told to replace it', async (t) => {
+  const { script, call, start, outcome } = await runWorld(t)
   await start((ctx) => ctx.step('pay', () => Promise.reject(new TerminalError('no'))))
   const next = { method: 'run', args: [script(() => 'new')] }
   assert.equal(await outcomeOf(call((ctx) => ctx.start('job', next))), 'actors.run_failed')
   await call((ctx) => ctx.start('job', { ...next, replace: true }))
   assert.equal(await outcome(), 'new')
-})
-
-test('a waiting run keeps its rules when its definition changes, and a new one gets the new rules', async (t) => {
-  for (const strict of [false, true]) {
-    const { world, type, start, runs, outcome } = await runWorld(t, { strict })
-    const saga: Script = (ctx) => ctx.waitFor('go').catch(() => ctx.step('undo', () => 'undone').catch(() => 'refused'))
-    await start(saga)
-    await world.open([defineActor({ ...type, strict: !strict } as never)])
-    await start(saga, 'b')
-    for (const actor of 'ab') await runs().cancel({ ...job, actor })
-    const outcomes = [await outcome(100), await outcome(0, 'b')]
-    assert.deepEqual(strict ? outcomes.reverse() : outcomes, ['undone', 'refused'])
-  }
 })

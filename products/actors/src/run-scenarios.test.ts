@@ -9,6 +9,7 @@ import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
+import { raceAbort } from '@orbitkv/base'
 import { TerminalError } from './api/index.ts'
 import { job, runWorld } from './run-suite.ts'
 import { phaseOf } from './runtime/run-states.ts'
@@ -27,8 +28,8 @@ async function play(t: TestContext, text: string): Promise<void> {
   const stepOf =
     (ctx: Parameters<Script>[0]) =>
     (name: string, ms = 0, options = {}) => {
-      const work = async (): Promise<void> => {
-        if (ms > 0) await world.clock.sleep(ms)
+      const work = async ({ signal }: { signal: AbortSignal }): Promise<void> => {
+        if (ms > 0) await raceAbort(world.clock.sleep(ms), signal, () => assert.fail('aborted'))
         if (name.startsWith('bad') && !isRepaired) throw new TerminalError('no')
       }
       return ctx.step(name, work, options)

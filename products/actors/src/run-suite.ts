@@ -1,6 +1,7 @@
 /** A test harness for one run: the scripted actor `s/a`, on a simulated clock. */
 
 import type { TestContext } from 'node:test'
+import { isAsyncFunction } from 'node:util/types'
 import { runsOf } from './api/index.ts'
 import { Counter, type Script, scripted, World } from './world-suite.ts'
 
@@ -11,7 +12,8 @@ export async function runWorld(t: TestContext, options: object = {}, settings: P
   const { type, script } = scripted(options)
   const world = new World(t)
   await world.open([type, Counter], settings)
-  const call = (code: Script, actor = 'a') => world.actors.get(type, actor).run(script(code))
+  // A method does not overlap itself, so synchronous scripts, which act beside the runs, use another.
+  const call = (code: Script, actor = 'a') => world.actors.get(type, actor)[isAsyncFunction(code) ? 'run' : 'other'](script(code))
   const runs = () => runsOf(world.actors)
   return {
     world,

@@ -41,12 +41,12 @@ test('a run keeps its steps through days of sleep and restarts, changes things o
   const { lease, details } = await actors.inspect(type, 'a')
   const [{ id, status, step }] = details!.runs!
   assert.deepEqual([lease, status, step?.kind], [undefined, 'waiting', 'sleep'])
-  await actors.get(type, 'a').run(script((ctx) => (ctx.state.n += 1000)))
+  await actors.get(type, 'a').other(script((ctx) => (ctx.state.n += 1000)))
   actors = await world.downtime(41 * day, [type, Counter])
   assert.equal(await first, 'routing.outcome_unknown')
   const second = call()
   await world.pass(100)
-  await actors.get(type, 'a').run(script((ctx) => ctx.notify(ctx.runs()[0].id, 'approval', 'yes')))
+  await actors.get(type, 'a').other(script((ctx) => ctx.notify(ctx.runs()[0].id, 'approval', 'yes')))
   await world.pass(1000)
   assert.deepEqual([await second, await call(), done], ['1,1,yes,', '1,1,yes,', ['pay', 'ship']])
   const counters = (await actors.query(Counter)).actors.map(({ value }) => value.n)
@@ -104,7 +104,8 @@ test('an interrupted step runs again, unless it is marked once; then the run fai
   )
   const { letters } = await actors.deadLetters.list()
   assert.match(`${letters[0].source}: ${letters[0].error.message}`, /^run job: step pay .* interrupted/)
-  assert.equal(await actors.deadLetters.resend(letters[0]), true)
+  await assert.rejects(actors.deadLetters.resend(letters[0]), { code: 'actors.stale_retry', message: /at most once/ })
+  assert.equal(await actors.runs.retry(job, { force: true }), true)
   await world.pass(100)
   const { state, deadLetters } = await actors.inspect(type, 'a')
   assert.deepEqual([state, deadLetters, starts.length], [{ n: 1 }, [], 4])
@@ -123,7 +124,7 @@ test('a cancellation reaches a step, a wait, a caller and a plain reminder, and 
     try {
       await (ctx.id === 'a' ? ctx.step('work', () => hanging(ctx)) : ctx.sleep(day))
     } finally {
-      await ctx.step('undo', () => log.push(`${ctx.id} undone`))
+      await ctx.step('undo', () => log.push(`${ctx.id} undone`), { cancellable: false })
     }
   })
   const stop = new AbortController()
@@ -132,9 +133,9 @@ test('a cancellation reaches a step, a wait, a caller and a plain reminder, and 
     outcomeOf(actors.get(type, id, id === 'c' ? { signal: stop.signal } : {}).run(saga)),
   )
   const plain = script(hanging)
-  await actors.get(type, 'd').run(script((ctx) => ctx.remind('run', { after: 0, args: [plain] })))
+  await actors.get(type, 'd').other(script((ctx) => ctx.remind('run', { after: 0, args: [plain] })))
   await world.pass(200)
-  await actors.get(type, 'a').run(script((ctx) => ctx.cancelRun('job')))
+  await actors.get(type, 'a').other(script((ctx) => ctx.cancelRun('job')))
   const details = async (id: string) => (await actors.inspect(type, id)).details!
   assert.equal(await actors.runs.cancel({ ...job, actor: 'b', id: (await details('b')).runs![0].id }), true)
   stop.abort('stopped')
@@ -189,7 +190,7 @@ test('parts of the state that a run holds stay current, or refuse a change', asy
     }),
   )
   await world.pass(100)
-  await actors.get(type, 'a').run(script((ctx) => listOf(ctx).map((part) => (part.n += 10))))
+  await actors.get(type, 'a').other(script((ctx) => listOf(ctx).map((part) => (part.n += 10))))
   await world.pass(1000)
   await result
   assert.deepEqual((await actors.inspect(type, 'a')).state, {
@@ -235,12 +236,12 @@ test('a message and a reminder become runs once, early signals are kept, and a d
   const caller = outcomeOf(actors.get(type, 'gone', { idempotencyKey: 'k' }).run(twice))
   await actors
     .get(type, 'a')
-    .run(script((ctx) => [ctx.send(type, 'a').run(twice), ctx.remind('run', { after: 0, args: [twice] })].length))
+    .other(script((ctx) => [ctx.send(type, 'a').run(twice), ctx.remind('other', { after: 0, args: [twice] })].length))
   await world.pass(100)
   await actors.delete(type, 'gone')
   await actors
     .get(type, 'a')
-    .run(script((ctx) => ctx.runs().map(({ id }) => [5, 2].map((n) => ctx.notify(id, 'n', n)).length)))
+    .other(script((ctx) => ctx.runs().map(({ id }) => [5, 2].map((n) => ctx.notify(id, 'n', n)).length)))
   await world.pass(1000)
   const { state, reminders, outbox } = await actors.inspect(type, 'a')
   assert.deepEqual([state, reminders, outbox, await caller], [{ n: 6 }, [], 0, 'actors.run_cancelled'])
@@ -318,6 +319,6 @@ test('a sleep until a deadline is replayed after it, and a duration that is not 
   ]
   const outcomes = scripts.map((one) => outcomeOf(actors.get(type, 'a').run(script(one))))
   await world.pass(1000)
-  assert.deepEqual(await actors.get(type, 'a').run(script((ctx) => ctx.runs())), [])
+  assert.deepEqual(await actors.get(type, 'a').other(script((ctx) => ctx.runs())), [])
   assert.deepEqual(await Promise.all(outcomes), ['woken', ...Array(5).fill('actors.bad_argument')])
 })

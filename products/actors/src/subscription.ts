@@ -106,9 +106,9 @@ class Follower implements Steps, PageReader {
     return this
   }
 
-  readmit({ time, keepsCallers }: Page): Promise<void> | undefined {
+  readmit({ time }: Page): Promise<void> | undefined {
     const { caller } = this.identity
-    if (caller === undefined || keepsCallers || Math.abs(time - this.#admittedAt) < readmitMs) return undefined
+    if (caller === undefined || Math.abs(time - this.#admittedAt) < readmitMs) return undefined
     this.#admittedAt = time
     return this.inContext(() => this.#authenticate(caller))
   }
@@ -189,7 +189,11 @@ class Follower implements Steps, PageReader {
     })
     // Establish the position before connecting, so that events emitted by `onConnect` are delivered.
     let page = await this.#feed.first(this.#start, sender)
-    this.identity = { kind: sender.connection === undefined ? 'subscribe' : 'connect', caller: page.caller }
+    this.identity = {
+      kind: sender.connection === undefined ? 'subscribe' : 'connect',
+      caller: page.caller,
+      isVisitor: sender.isVisitor,
+    }
     const mark = page.steps.some(({ output }) => output !== undefined) ? this.#start.mark : page.next.mark
     const isDismissed = page.steps.some(({ event, to }) => event?.name === disconnectEvent && to === sender.connection)
     if (sender.connection !== undefined && this.#failure === undefined && !isDismissed) {
@@ -207,7 +211,7 @@ class Follower implements Steps, PageReader {
     const name = { ...this.#actor, connection, holder: randomKey() }
     // If the release fails, the connection still ends when its lease expires.
     const release = (): void => void callActor(router, { kind: 'release', ...name }, {}).catch(() => {})
-    const request = { kind: 'connect', ...this.#sender, ...name, after } as const
+    const request = { kind: 'connect', ...this.#sender, ...name, after, resumedAs: this.identity.caller } as const
     const start = await callActor<ConnectReply>(router, request, { idempotent: true, timeoutMs })
     const onEnded = (): void => this.end(actorErrors.not_connected({ actor: labelOf(name) }))
     if (this.#failure !== undefined) release()

@@ -4,7 +4,7 @@
  */
 
 import { day, Random } from '@orbitkv/base'
-import type { ActorContext, RunContext } from './api/index.ts'
+import type { ActorContext, RunContext, StepContext } from './api/index.ts'
 
 export const beatMs = 100
 
@@ -41,7 +41,7 @@ function step(scope: Scope, hasEffects: boolean, beats = scope.random.below(3), 
   // Release 0.7.0 reorders the messages of concurrent steps to one receiver.
   const receiver = dialect === '0.7.0' ? name : 'mail'
   const kind = random.pick(['plain', 'once', 'flaky'])
-  async function work(): Promise<string> {
+  async function work(attempt?: StepContext): Promise<string> {
     const isFirst = outside.note(ctx.id, `start of ${name}`)
     if (hasEffects) {
       ctx.emit(`in ${name}`)
@@ -49,7 +49,7 @@ function step(scope: Scope, hasEffects: boolean, beats = scope.random.below(3), 
       ctx.keys.set(`${name} ${isFirst}`, 1)
       ctx.remind(`${name} ${isFirst}`, { method: 'rival', after: day })
     }
-    if (beats > 0) await outside.delay(beats * beatMs)
+    if (beats > 0) await unlessAborted(outside.delay(beats * beatMs), attempt)
     if (kind === 'flaky' && isFirst) throw new Error('try again')
     return name
   }
@@ -66,6 +66,11 @@ function branch(scope: Scope, index: number): Promise<unknown> {
 }
 
 function ignore(): void {}
+
+/** A cancelled method is told once its steps have settled. */
+function unlessAborted(delay: Promise<void>, attempt: StepContext | undefined): Promise<unknown> {
+  return Promise.race([delay, new Promise((_, reject) => attempt?.signal.addEventListener('abort', reject))])
+}
 
 /** Reads the state before a nested call and writes it afterwards, which loses the changes of any call in between. */
 async function around({ ctx, name }: Scope, method: 'work' | 'rest'): Promise<number> {
@@ -184,7 +189,7 @@ export function timedTypes(outside: Surroundings) {
       await ctx.step(
         'end',
         () => outside.note(ctx.id, 'end'),
-        dialect.startsWith('strict') ? { cancellable: false } : {},
+        dialect === 'present' || dialect.startsWith('strict') ? { cancellable: false } : {},
       )
     }
   }
@@ -213,10 +218,10 @@ export function timedTypes(outside: Surroundings) {
   const peerMethods = {
     note: (ctx: Context, name: string): boolean => outside.note(ctx.id.split(':')[0], `message of ${name}`),
     work: (ctx: Context): Promise<void> =>
-      ctx.step('work', () => {
+      ctx.step('work', async (attempt) => {
         const [actor, name] = ctx.id.split(':')
         outside.note(actor, `child ${name}`)
-        return outside.delay(beatMs)
+        await unlessAborted(outside.delay(beatMs), attempt)
       }),
     rest: (ctx: Context): Promise<void> => ctx.sleep(beatMs),
   }

@@ -18,12 +18,12 @@ const series = [
 for (const [dialect, seeds] of series) {
   for (const seed of seeds) {
     const strict = dialect === 'strict'
-    test(`a ${strict ? 'strict ' : ''}run keeps the times of plain JavaScript, wherever it is cancelled, seed ${seed}`, async (t) => {
+    test(`a run ${strict ? 'that lets calls in ' : ''}keeps the times of plain JavaScript, wherever it is cancelled, seed ${seed}`, async (t) => {
       const world = new World(t)
       const timeline = new Timeline(world.clock)
       const { program, peer } = timedTypes(timeline)
       const actors = await world.open([
-        defineActor({ ...program, strict, reentrant: seed % 3 === 0 }),
+        defineActor({ ...program, reentrant: seed % 3 === 0, exclusive: strict && seed % 3 > 0 ? ['run'] : [] }),
         defineActor(peer),
       ])
       const isVisited = (beat: number): boolean => strict && ((seed >>> (beat % 32)) & 1) === 1
@@ -46,9 +46,11 @@ for (const [dialect, seeds] of series) {
       for (const id of ids) {
         assert.deepEqual([id, await timeline.read(world, id)], [id, (await expected(Number(id))).lines])
       }
-      const { done, cancelled } = await runsOf(actors).count({ type: 'timed' })
-      assert.deepEqual([done, cancelled], [1, beats])
-      const reports = world.errors.map(Object).filter(({ details }) => !details?.isInDoubt)
+      // The `finally` of `awaitedLate` has a step that is cancellable, whose refusal may fail the run.
+      const refusals = world.errors.filter(({ cause }) => Object(cause).code === 'actors.compensation_refused')
+      const { done, cancelled, failed } = await runsOf(actors).count({ type: 'timed' })
+      assert.deepEqual([done, cancelled, failed], [1, beats - refusals.length, refusals.length])
+      const reports = world.errors.map(Object).filter((error) => !error.details?.isInDoubt && !refusals.includes(error))
       assert.deepEqual(
         reports.map(({ code, details }) => `${code} ${details.actor}`),
         /tooLate|neverAwaited/.test(String(lines)) ? [`actors.work_dropped timed/${beats}`] : [],

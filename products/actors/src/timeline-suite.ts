@@ -66,7 +66,7 @@ export interface Disturbances {
   readonly dialect: 'present' | 'strict'
   /** The cancellation comes in the middle of this beat, and after the visit of that beat. */
   readonly cancelledBeat: number
-  /** Whether `visit` is called in the middle of a beat. Only a strict program may have visits. */
+  /** Whether `visit` is called in the middle of a beat. Only a reentrant or exclusive run lets it in. */
   readonly isVisited: (beat: number) => boolean
   /** Orders the steps that start at the same moment, which no rule does. */
   readonly rankOf: (what: string, elapsedMs: number) => number
@@ -76,8 +76,8 @@ export interface Disturbances {
  * Runs a program without the runtime, by the sentences of the manual:
  *
  * - A step's effects wait for its success, and messages to one receiver keep the order in which they were sent.
- * - A call waits while a step is running. In a strict run a child is a wait, and a waiting call runs before any further step begins.
- * - After the cancellation of a strict run, only steps with `cancellable: false` begin.
+ * - A call waits while a step is running. A child is a wait, and a call that the run lets in runs before any further step begins.
+ * - After a cancellation, only steps with `cancellable: false` begin.
  */
 export async function runPlainly(
   seed: number,
@@ -157,7 +157,7 @@ export async function runPlainly(
     if (isVisited(beats) && !timeline.has('', 'end')) visits.push(Promise.withResolvers())
     onAttemptsEnded()
     if (beats === cancelledBeat) {
-      isRefusing = dialect === 'strict'
+      isRefusing = true
       for (const reject of pending) reject(new Error('cancelled'))
       pending = []
       abortSteps()

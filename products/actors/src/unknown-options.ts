@@ -13,6 +13,8 @@ const routeNames = new Set([
   'after',
   'requestJob',
   'requestDeadline',
+  'isVisitor',
+  'onPosition',
 ])
 
 /** Returns `options`. */

@@ -4,7 +4,7 @@
  */
 
 import { messageOf } from '@orbitkv/base'
-import { ByteWriter } from '@orbitkv/wire'
+import { ByteWriter, sharedStreamsPath } from '@orbitkv/wire'
 import { type Channel, errorOf, type Request, type Response, type StreamEvent } from './channel.ts'
 import { clientErrors } from './errors.ts'
 import { eventParser } from './event-stream.ts'
@@ -21,7 +21,9 @@ export class HttpChannel implements Channel {
   readonly hasPings = false
   readonly #options: Options
   readonly #origin: string
-  readonly #shared = new SharedStreams((request, signal) => this.#events(request, signal))
+  /** By the path of their shared request. */
+  readonly #shared = new Map<string, SharedStreams>()
+  readonly #streams = new Set<AbortController>()
 
   constructor(origin: string, authorization: string | undefined, options: Options) {
     this.authorization = authorization
@@ -34,17 +36,34 @@ export class HttpChannel implements Channel {
   }
 
   stream(request: Request, { deadlineMs }: Attempt, signal: AbortSignal): AsyncIterable<StreamEvent> {
-    return this.#shared.takes(request)
-      ? this.#shared.stream(request, signal)
-      : this.#events(request, signal, deadlineMs)
+    // A handler has a path, and its application may guard that of each actor type.
+    const type = /\/\/.*\//.test(this.#origin) ? /^\/v1\/actors\/[^/]+/.exec(request.url) : null
+    const path = type ? `${type[0]}/streams` : sharedStreamsPath
+    const shared = this.#shared.get(path) ?? new SharedStreams((one, lifetime) => this.#events(one, lifetime), path)
+    this.#shared.set(path, shared)
+    return shared.takes(request) ? shared.stream(request, signal) : this.#events(request, signal, deadlineMs)
+  }
+
+  endStreams(): void {
+    for (const stream of this.#streams) stream.abort()
   }
 
   async *#events(request: Request, signal: AbortSignal, deadlineMs = Infinity): AsyncGenerator<StreamEvent> {
     const silenceMs = heartbeatMsMax + this.#options.attemptMs
-    const { chunks } = await this.#open(request, { silenceMs, deadlineMs, stream: signal })
+    const ended = new AbortController()
+    const { chunks } = await this.#open(request, {
+      silenceMs,
+      deadlineMs,
+      stream: AbortSignal.any([signal, ended.signal]),
+    })
     const parse = eventParser()
     const decoder = new (globalThis.TextDecoder ?? process.getBuiltinModule('node:util').TextDecoder)()
-    for await (const chunk of chunks) yield* parse(decoder.decode(chunk, { stream: true }))
+    this.#streams.add(ended)
+    try {
+      for await (const chunk of chunks) yield* parse(decoder.decode(chunk, { stream: true }))
+    } finally {
+      this.#streams.delete(ended)
+    }
   }
 
   async #open(request: Request, limits: HttpLimits): Promise<HttpResponse> {

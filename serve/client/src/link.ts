@@ -36,6 +36,21 @@ export class Link {
     this.#options = options
   }
 
+  get socket(): Channel | undefined {
+    return this.#connections.findLast(({ state }) => state === 'open')
+  }
+
+  /** That of the channel in use. */
+  get authorization(): string | undefined {
+    return (this.socket ?? this.#http)?.authorization
+  }
+
+  /** Ends the WebSockets and streams, whose calls and subscriptions then connect again. */
+  reconnect(): void {
+    for (const connection of this.#connections) connection.close('its cookies have changed')
+    this.#http?.endStreams()
+  }
+
   overHttp(authorization: string | undefined): Channel {
     if (this.#http === undefined || this.#http.authorization !== authorization) {
       this.#http = new HttpChannel(this.origin, authorization, this.#options)

@@ -39,7 +39,10 @@ export class SharedStreams {
   /** A server may lack the route, and a proxy or middleware may not pass it. */
   #isRefused = false
 
-  constructor(open: (request: Request, signal: AbortSignal) => Events) {
+  readonly #path: string
+
+  constructor(open: (request: Request, signal: AbortSignal) => Events, path: string = sharedStreamsPath) {
+    this.#path = path
     this.#open = open
   }
 
@@ -79,7 +82,7 @@ export class SharedStreams {
     const lifetime = new AbortController()
     const isPlain = members.length === 1
     const requests = members.map(({ request }) => [request.method, request.url, request.headers])
-    const shared = { method: 'POST', url: sharedStreamsPath, headers: {}, body: JSON.stringify({ requests }) }
+    const shared = { method: 'POST', url: this.#path, headers: {}, body: JSON.stringify({ requests }) }
     let hasEvents = false
     this.#carriers.set(members, lifetime)
     try {

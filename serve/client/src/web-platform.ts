@@ -2,7 +2,7 @@
 
 import { messageOf } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
-import { authorizationPrefix, sharedStreamsPath, subprotocol, subprotocolV3, subprotocolV4 } from '@orbitkv/wire'
+import { authorizationPrefix, subprotocol, subprotocolV3, subprotocolV4 } from '@orbitkv/wire'
 import { toBase64, toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { HttpStack, Socket, SocketEvents, SocketOptions } from './platform.ts'
@@ -43,7 +43,7 @@ export function fetchHttp(): HttpStack {
       }
       const signal = AbortSignal.any([silence.signal, stream])
       // Subscriptions stop sharing after a redirect, so it must not look like an outage.
-      const redirect = url === sharedStreamsPath ? 'manual' : 'error'
+      const redirect = url.endsWith('/streams') ? 'manual' : 'error'
       const response = await inTime(
         fetch(origin + url, {
           method,

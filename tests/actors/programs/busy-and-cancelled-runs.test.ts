@@ -1,4 +1,4 @@
-/** Programs of release 0.9.0 that rely on what a run sees of a busy callee, a cancellation, a retry and the actor's connections. */
+/** What a run sees of a busy callee, a cancellation, a retry and the actor's connections. */
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
@@ -15,7 +15,6 @@ async function openShop(t: TestContext) {
   const outside = { isUp: false, reply: Promise.withResolvers<void>() }
   const Stock = defineActor({
     name: 'stock',
-    strict: true,
     timeout,
     state: () => ({}),
     exclusive: ['count', 'reserve'],
@@ -30,14 +29,12 @@ async function openShop(t: TestContext) {
   })
   const Order = defineActor({
     name: 'order',
-    strict: true,
     attempts: 1,
     state: () => ({ edits: 0 }),
     shared: ['cancel'],
     methods: {
       begin: (ctx, method: string) => ctx.start('job', { method }),
       cancel: (ctx) => ctx.cancelRun('job'),
-      edit: (ctx) => ++ctx.state.edits,
       async checkout(ctx) {
         try {
           await ctx.call(Stock, 'tea').reserve()
@@ -71,27 +68,17 @@ async function openShop(t: TestContext) {
   return { actors, log, outside, status, order: actors.get(Order, 'a'), stock: actors.get(Stock, 'tea') }
 }
 
-test('a run takes another path if an exclusive method stays busy', async (t) => {
+test('the call of a run waits for an exclusive method for longer than its timeout', async (t) => {
   const { actors, log, status, order, stock } = await openShop(t)
   await stock.close()
   await order.begin('checkout')
   await actors.advance(2 * timeout)
-  assert.deepEqual([log, await status()], [['actors.busy', 'released'], 'done'])
-})
-
-test('a run that is cancelled before its first step ends at once, and makes no further call', async (t) => {
-  const { actors, log, status, order, stock } = await openShop(t)
-  await stock.close()
-  await order.begin('checkout')
-  await actors.settle()
-  await order.cancel()
-  const seen = [await status(), await actors.runs.get(job)]
   await actors.runs.signal({ type: 'stock', actor: 'tea', id: 'count' }, 'counted')
-  await actors.settle()
-  assert.deepEqual([seen, log.includes('released')], [['cancelled', undefined], false])
+  await actors.advance(timeout)
+  assert.deepEqual([log, await status()], [['reserved', 'paid'], 'done'])
 })
 
-test("a shared method's cancellation leaves a failed run alone, so that an operator can retry it", async (t) => {
+test('a cancellation keeps a failed run, whose retry does no further work', async (t) => {
   const { actors, log, outside, status, order } = await openShop(t)
   await order.begin('mail')
   await actors.settle()
@@ -99,19 +86,7 @@ test("a shared method's cancellation leaves a failed run alone, so that an opera
   outside.isUp = true
   await actors.runs.retry(job)
   await actors.settle()
-  assert.deepEqual([log, await status()], [['mailed'], 'done'])
-})
-
-test('a retry after a change of the state is no error', async (t) => {
-  t.mock.method(process, 'emitWarning', () => {})
-  const { actors, outside, status, order } = await openShop(t)
-  await order.begin('mail')
-  await actors.settle()
-  await order.edit()
-  outside.isUp = true
-  await actors.runs.retry(job)
-  await actors.settle()
-  assert.deepEqual([actors.errors.map((error) => Object(error).code), await status()], [['actors.dead_letter'], 'done'])
+  assert.deepEqual([log, await status()], [[], 'cancelled'])
 })
 
 test("a run catches its callee's own routing error", async (t) => {

@@ -9,7 +9,7 @@ test('a guest stays connected to a room that has become full', async (t) => {
   const Room = defineActor({
     name: 'room',
     state: () => ({ guests: 0 }),
-    authenticate: () => crypto.randomUUID(),
+    authenticate: ({ repetition }) => repetition?.caller ?? crypto.randomUUID(),
     onConnect: (ctx) => assert.equal(++ctx.state.guests, 1, 'the room is full'),
     methods: { say: (ctx) => ctx.emit('said') },
   })

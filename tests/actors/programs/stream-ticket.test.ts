@@ -10,7 +10,7 @@ test('a subscription outlasts the ticket with which it was opened', async (t) =>
   const Inbox = defineActor({
     name: 'inbox',
     state: () => ({}),
-    authenticate: ({ credentials = '' }) => tickets.delete(credentials) || assert.fail('the ticket is used up'),
+    authenticate: ({ credentials = '', repetition }) => repetition?.caller ?? tickets.delete(credentials),
     methods: { deliver: (ctx) => ctx.emit('mail') },
   })
   const actors = await testActors({ actors: [Inbox] })

@@ -11,7 +11,7 @@ export const element = (id: string): HTMLElement => document.getElementById(id)!
 /** Resolves once the visitor has logged in. The session lasts as long as the tab. */
 export async function logIn(): Promise<{ actors: Actors; name: string }> {
   const token = async (): Promise<string> => (await fetch('/token', { method: 'POST' })).text()
-  const db = await connect(NODE_URLS, { strict: true, token })
+  const db = await connect(NODE_URLS, { token })
   const actors = actorsOf(db, { credentials: () => sessionStorage.session })
   if (sessionStorage.session === undefined) {
     element('login').hidden = false

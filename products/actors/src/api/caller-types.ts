@@ -208,6 +208,8 @@ export interface ActorSubscription<Event = ActorEvent> extends AsyncIterableIter
 export interface ActorConnection<Type extends ActorType = ActorType> extends ActorSubscription<EventOf<Type>> {
   /** A reference whose calls use the connection's credentials and set `ctx.connection`. */
   readonly actor: PublicReference<Type>
+  /** Like `actor`, and each call also reports the id of the actor's last event as of its result, unless that is a recorded one. */
+  positioned?(onPosition: (position: string) => void): PublicReference<Type>
 }
 
 export interface DeadLetterOptions {

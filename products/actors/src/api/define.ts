@@ -39,12 +39,13 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
   state: checkFunction,
   methods: checkFunctions,
   views: checkFunctions,
-  strict: checkBoolean,
-  exclusive: (value, definition) => checkStrictList(value, definition, definition.onRequest && 'onRequest'),
-  shared: (value, definition) => checkStrictList(value, definition) ?? checkShared(definition),
-  children: (value) => unless(value === 'wait', 'must be wait'),
-  queueCalls: checkBoolean,
-  alwaysCompensate: checkBoolean,
+  exclusive: (value, definition) => checkList(value, definition, definition.onRequest && 'onRequest'),
+  shared: (value, definition) => checkList(value, definition) ?? checkShared(definition),
+  strict: checkRule(true, 'list a method as reentrant to let calls in between its steps'),
+  children: checkRule('wait', 'a run always waits for its children'),
+  queueCalls: checkRule(true, 'the call of a run always waits for its turn'),
+  alwaysCompensate: checkRule(true, 'every cancellation reaches the method'),
+  reauthenticate: checkRule(true, 'let authenticate return repetition.caller to keep the caller of a stream'),
   version: checkInteger(1, 2 ** 31),
   migrations: checkMigrations,
   schema: (value) => unless(isSchema(value), 'must be a Standard Schema'),
@@ -65,14 +66,17 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
   eventsMax: checkInteger(1, 100_000_000),
   onActivate: checkFunction,
   onDeactivate: checkFunction,
-  onRequest: checkFunction,
+  onRequest: (value, { authenticate, authorize, webhooks }) =>
+    checkFunction(value) ??
+    unless(
+      webhooks !== undefined || (authenticate ?? authorize) === undefined,
+      "stands beside a login hook, so set webhooks: 'authenticated' to apply that hook, or webhooks: 'public' to skip it",
+    ),
+  webhooks: (value) => unless(value === 'public' || value === 'authenticated', 'must be public or authenticated'),
   onDeadLetter: checkFunction,
   onError: checkFunction,
   authenticate: checkFunction,
   callerId: (value) => unless(typeof value === 'string', 'must name a property of the caller'),
-  reauthenticate: (value, { strict }) =>
-    checkBoolean(value) ??
-    unless(value === true || !strict, 'cannot be false with strict; let authenticate return repetition.caller instead'),
   authorize: checkFunction,
   onConnect: checkFunction,
   onDisconnect: checkFunction,
@@ -126,8 +130,9 @@ function problemOf(definition: unknown): string | undefined {
   return undefined
 }
 
-function checkBoolean(value: unknown): string | undefined {
-  return unless(typeof value === 'boolean', 'must be true or false')
+/** For an option whose one remaining value is the rule. */
+function checkRule(rule: unknown, advice: string): Check {
+  return (value) => unless(value === rule, `cannot be ${String(value)}; remove the option: ${advice}`)
 }
 
 function checkFunction(value: unknown): string | undefined {
@@ -154,10 +159,10 @@ function checkAllOrSomeMethods(value: unknown, definition: ActorDefinition<unkno
   return unless(typeof value === 'boolean', 'must be a boolean or a list of methods')
 }
 
-function checkStrictList(value: unknown, definition: ActorDefinition<unknown>, hook?: string): string | undefined {
+function checkList(value: unknown, definition: ActorDefinition<unknown>, hook?: string): string | undefined {
   if (!Array.isArray(value) || value.some((name) => typeof name !== 'string')) return 'must be a list of methods'
   const methods = value.filter((name) => name !== hook)
-  return checkMethodNames(methods, definition) ?? unless(definition.strict === true, 'needs strict: true')
+  return checkMethodNames(methods, definition)
 }
 
 function checkShared({ shared = [], exclusive = [], methods }: ActorDefinition<unknown>): string | undefined {

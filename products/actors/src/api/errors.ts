@@ -60,14 +60,25 @@ export const actorErrors = defineErrors('actors', {
   },
   stale_retry: {
     retry: 'no',
-    text: 'run {run} of {actor} is being retried, but the state or keys that it had read have changed since it failed; it does not repeat its earlier checks, so check whether its work was already done',
+    text: 'the retry of run {run} of {actor} is refused: {reason}; check whether its work was already done, then cancel the run or force the retry',
+  },
+  compensation_refused: {
+    retry: 'no',
+    text: 'run {run} of {actor} was cancelled, so {entry} did not begin; to compensate, give it cancellable: false, and retry the run',
+  },
+  cancel_too_late: {
+    retry: 'no',
+    text: '{method} of {actor} waited for run {run}, which ended before it could be cancelled; make the method synchronous, so that it does not wait',
   },
   run_cancelled: { retry: 'no', text: 'run {run} of {actor} was cancelled; its finished steps remain' },
   run_exists: { retry: 'no', text: '{actor} has an unfinished run {run}; nothing was changed' },
-  run_failed: { retry: 'no', text: '{actor} has a failed run {run}; retry or cancel it; nothing was changed' },
+  run_failed: {
+    retry: 'no',
+    text: '{actor} has a failed run {run}; retry it, or start it with replace: true; nothing was changed',
+  },
   run_replaced: {
     retry: 'no',
-    text: 'a new run has replaced the failed run {run} of {actor}, and may repeat its steps; to refuse that, start it with replace: false',
+    text: 'a new run has replaced the failed run {run} of {actor}, and may repeat its steps',
   },
   work_dropped: { retry: 'no', text: '{method} of {actor} ended without awaiting {what}' },
   no_such_run: { retry: 'no', text: '{actor} has no run {run}; nothing was changed' },
@@ -90,7 +101,6 @@ export const actorErrors = defineErrors('actors', {
   disconnected: { retry: 'no', text: '{actor} ended the connection: {reason}' },
   internal: { retry: 'no', text: '{what} is internal: only actors can call it' },
   not_connected: { retry: 'later', text: 'the connection to {actor} has ended; connect again' },
-  not_upgraded: { retry: 'later', text: '{what} needs every node of the cluster to be upgraded' },
   not_settled: { retry: 'no', text: 'the actors of the test were still busy after {timeoutMs} ms of real time' },
   not_hosted: { retry: 'no', text: 'the server hosts no actors; start it with --actors FILE' },
   no_owner: {

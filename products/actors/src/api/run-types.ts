@@ -9,8 +9,8 @@ export interface StepOptions {
    */
   readonly once?: boolean
   /**
-   * With false, a cancellation of the run waits until this step has ended. Use it to compensate, since a cancelled run of a
-   * `strict` type begins no other step. Default: true.
+   * With false, a cancellation of the run waits until this step has ended. Use it to compensate, since a cancelled run
+   * begins no other step. Default: true.
    */
   readonly cancellable?: boolean
   /** How many times the function is tried. Default: the method's `attempts`. */
@@ -36,7 +36,7 @@ export interface StartOptions {
   readonly args?: readonly unknown[]
   /**
    * Whether to replace a failed run with this id, whose steps are then forgotten and run again with new keys. With false, the call
-   * fails with `actors.run_failed`. Default: false for a `strict` type, and otherwise true.
+   * fails with `actors.run_failed`. Default: false.
    */
   readonly replace?: boolean
 }
@@ -69,23 +69,26 @@ export interface RunContext {
     options?: StepOptions,
   ): Promise<Value>
   /** Commits the changes made so far, and continues after this many milliseconds. Meanwhile the run uses no memory. */
-  sleep(ms: number): Promise<void>
+  sleep(ms: number, options?: Pick<StepOptions, 'cancellable'>): Promise<void>
   /**
    * Like `sleep`, but continues with the value of the next signal of this name, or with undefined after `timeout`. A
    * signal that came earlier is kept for it. `Value` is not checked.
    */
-  waitFor<Value = unknown>(signal: string, options?: { readonly timeout?: number }): Promise<Value | undefined>
+  waitFor<Value = unknown>(
+    signal: string,
+    options?: Pick<StepOptions, 'cancellable'> & { readonly timeout?: number },
+  ): Promise<Value | undefined>
   /** Starts a run of this actor when the call commits. The call fails if a run with this id is unfinished. */
   start(id: string, options?: StartOptions): void
   /** Sends a signal to a run of this actor when the call commits. The call fails if there is no such run. */
   notify(run: string, signal: string, value?: unknown): void
-  /** Cancels a run of this actor when the call commits, if it exists. */
+  /** Cancels a run of this actor when the call commits, if it exists. A failed run stays, and its retry only compensates. */
   cancelRun(id: string): void
   /** The actor's stored runs, without this call's changes. */
   runs(): RunSummary[]
 }
 
-/** A method's context also has these. A run gets the same values in each replay, and a step in each attempt. */
+/** A method's context also has these. A run gets the same values in each replay, and a step, message or reminder in each attempt. */
 export interface RandomContext {
   /** Returns a random number from 0 up to, but not including, 1. */
   random(): number
@@ -148,8 +151,11 @@ export interface Runs {
   signal(run: RunName, name: string, value?: unknown): Promise<boolean>
   /** Cancels a stored run or a running method, or deletes a failed run. Resolves to whether there was one. */
   cancel(run: RunName): Promise<boolean>
-  /** Continues a failed run, and tries the steps or the call that made it fail again. Resolves to whether it had failed. */
-  retry(run: RunName): Promise<boolean>
+  /**
+   * Continues a failed run, and tries the steps or the call that made it fail again. Resolves to whether it had failed. Without `force`,
+   * it fails with `actors.stale_retry` if the retry could repeat or contradict other work.
+   */
+  retry(run: RunName, options?: { readonly force?: boolean | undefined }): Promise<boolean>
 }
 
 export type RunStatus = RunSummary['status'] | 'done' | 'cancelled'

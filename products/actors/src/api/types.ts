@@ -140,7 +140,7 @@ export interface ActorContext<State, Caller = unknown, Types = DeclaredTypes> {
   readonly lease: ActorLease
   /** Aborted when the call ends, for example at its deadline or at a leader change. */
   readonly signal: AbortSignal
-  /** Returns the store's time in Unix milliseconds. Unlike `Date.now()`, it follows the clock of `testActors`. */
+  /** Returns the store's time in Unix milliseconds. It stands still in a step, message or reminder, so that each attempt gets the same. */
   now(): number
   /**
    * Returns a reference for calling another actor immediately. Such a call commits independently, even if this one
@@ -161,11 +161,7 @@ export interface ActorContext<State, Caller = unknown, Types = DeclaredTypes> {
    * const expireLater = (ctx: ActorContext<unknown>) => ctx.remind('expire', { after: 30_000 })
    */
   remind(...reminder: RemindArguments<Types>): void
-  /**
-   * Removes the reminder of this name, if there is one. If its reentrant method is in progress, that commits nothing, unless
-   * `interrupt` is false.
-   */
-  cancelReminder(name: string, options?: { readonly interrupt?: boolean }): void
+  /** Removes the reminder of this name, if there is one. If its reentrant method is in progress, that commits nothing. */
   cancelReminder(name: string): void
   /** The actor's reminders, sorted by name, including this call's changes. */
   reminders(): ReminderInfo[]
@@ -230,6 +226,8 @@ export interface AuthenticationRequest {
   readonly repetition?: { readonly caller: unknown } | undefined
 }
 
+type Nobody = undefined | null | false
+
 export interface RetryPolicy {
   readonly attempts?: number
   readonly retryDelay?: number
@@ -258,7 +256,7 @@ export interface ActorDefinition<
   More = unknown,
 > {
   readonly name: string
-  /** Returns the initial state of an actor that has no stored state. */
+  /** Returns the initial state. A stored state gets each of its top-level properties that it lacks. */
   readonly state: (id: string) => State
   readonly methods: M
   /**
@@ -266,33 +264,25 @@ export interface ActorDefinition<
    */
   readonly views?: V
   /**
-   * Selects the rules that the guide teaches, none of which depends on timing. A child is a wait. A waiting call runs before any
-   * further step begins. After a cancellation, only steps with `cancellable: false` begin. `ctx.start` refuses a failed run. Every
-   * stream is authenticated again. A run keeps the rules with which it began. Default: false.
-   */
-  readonly strict?: boolean
-  /**
    * The methods that never overlap each other on one actor, from their first line to their end, through steps, waits and restarts.
-   * They wait in order of arrival. The list may also name the hook `onRequest`. It needs `strict`.
+   * They wait in order of arrival. Methods outside the list run between their steps. The list may also name the hook `onRequest`.
    */
   readonly exclusive?: readonly string[]
   /**
    * The methods that run at once, even during a step. They are synchronous and read the committed state. They may call `ctx.notify`
-   * and `ctx.cancelRun`, and any other change fails with `actors.read_only`. It needs `strict`.
+   * and `ctx.cancelRun`, and any other change fails with `actors.read_only`.
    */
   readonly shared?: readonly string[]
-  /** With `wait`, a run commits and lets other calls run while it awaits a child. `strict` includes this. */
+  /** Has no effect. */
+  readonly strict?: true
+  /** Has no effect. */
   readonly children?: 'wait'
-  /**
-   * When a run of this type calls an exclusive method outside a step, the call waits for its turn instead of failing with `actors.busy`.
-   * Default: false.
-   */
-  readonly queueCalls?: boolean
-  /**
-   * Gives `actors.run_cancelled` also to a run that has made only nested calls, and to the retry of a failed run that a shared method
-   * has cancelled, so that they can compensate. Default: false.
-   */
-  readonly alwaysCompensate?: boolean
+  /** Has no effect. */
+  readonly queueCalls?: true
+  /** Has no effect. */
+  readonly alwaysCompensate?: true
+  /** Has no effect. */
+  readonly reauthenticate?: true
   /** The version of the state's schema. Default: 1. */
   readonly version?: number
   /** `migrations[n]` turns a state of version n - 1 into one of version n. */
@@ -307,11 +297,14 @@ export interface ActorDefinition<
   readonly schema?: StandardSchema<unknown>
   /** One schema per argument, by method name. The method receives the schemas' outputs. */
   readonly inputs?: Readonly<Record<string, readonly StandardSchema<unknown>[]>>
-  /** The methods that let other calls run during `ctx.call` and `ctx.wait`; true for all. */
+  /** The methods that let other calls run during `ctx.call` and `ctx.wait`, and between their steps; true for all. */
   readonly reentrant?: boolean | readonly string[]
   /** The methods that only actors and reminders can call; true for all. */
   readonly internal?: boolean | readonly string[]
-  /** With `public`, external callers see the text of a `PublicError` only. Default: `all`. */
+  /**
+   * By default, visitors see the text of a `PublicError` only, while your own code and database users see every error. With `all`,
+   * everybody sees every error, and with `public` no external caller does.
+   */
   readonly errors?: 'all' | 'public'
   /** How many calls of the type may run at once on a shard. Default: 10,000. */
   readonly concurrency?: number
@@ -326,21 +319,17 @@ export interface ActorDefinition<
   /** How many events each actor keeps. Default: 1,000. */
   readonly eventsMax?: number
   /**
-   * Authenticates an external call or subscription, and throws to refuse it. Its result becomes `ctx.caller`. Declare
+   * Authenticates an external call or subscription, and refuses it by throwing, or by returning undefined, null or false.
+   * Any other result becomes `ctx.caller`. Declare
    * it before `methods`, so that its type is inferred. A network error, or an error with `retry: 'later'`, reports an
    * outage instead, and the client tries again.
    */
-  readonly authenticate?: (request: AuthenticationRequest) => Caller | PromiseLike<Caller>
+  readonly authenticate?: (request: AuthenticationRequest) => Caller | Nobody | PromiseLike<Caller | Nobody>
   /**
    * The property of the result of `authenticate` that identifies a caller, such as `user`. A call with an
    * `idempotencyKey` can then be repeated or cancelled after other properties have changed. Default: the whole result.
    */
   readonly callerId?: string
-  /**
-   * Whether open subscriptions and connections end with their login. By default they do, unless `authenticate` reads
-   * the `credentials` that they passed, which may be a ticket that is valid only once. With `strict` they always do.
-   */
-  readonly reauthenticate?: boolean
   /**
    * Allows an external call, subscription or connection by returning true. It runs before each call, and again before
    * an open stream receives more events. It must be synchronous and change nothing.
@@ -355,9 +344,11 @@ export interface ActorDefinition<
   /** Called once for each connection that `onConnect` accepted. */
   readonly onDisconnect?: (ctx: NoInfer<ConnectionContext<State, Caller, Types> & More>) => unknown
   /**
-   * Answers a plain HTTP request, such as a webhook, and commits like a method. `authenticate` and `authorize` do not
-   * run, so it must check the sender itself.
+   * Whether a request for `onRequest` passes `authenticate` and `authorize`, to which it is a call of the method `onRequest`. If it is
+   * `public`, the hook must check the sender itself. A definition with `onRequest` and one of those hooks must set it.
    */
+  readonly webhooks?: 'authenticated' | 'public'
+  /** Answers a plain HTTP request, such as a webhook, and commits like a method. */
   readonly onRequest?: (
     ctx: NoInfer<ActorContext<State, Caller, Types> & More>,
     request: Request,

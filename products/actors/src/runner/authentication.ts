@@ -7,20 +7,18 @@ import type { AuthenticationRequest } from '../api/types.ts'
 import { failureOf, isOutage } from '../failure.ts'
 import { labelOf } from '../protocol.ts'
 import type { LoadedType } from './loaded-type.ts'
-import { keepTicketHolder } from './ticket-guess.ts'
 
 /** Resolves to the caller. */
 export async function runAuthenticate(type: LoadedType, input: string): Promise<string> {
   const { headers, admittedAs, resumedAs, ...sender } = JSON.parse(input)
-  const request = requestFrom(sender, headers, admittedAs ?? resumedAs)
-  const authenticate = (): Promise<string> => callerOf(type, request)
-  const mayBeTicket = admittedAs !== undefined && type.rules.logins === 'guessed' && sender.credentials
-  return mayBeTicket ? keepTicketHolder(type, request, admittedAs, authenticate) : authenticate()
+  return callerOf(type, requestFrom(sender, headers, admittedAs ?? resumedAs))
 }
 
 async function callerOf({ name, definition }: LoadedType, request: AuthenticationRequest): Promise<string> {
   try {
-    return encodeJson(await definition.authenticate?.(request), 'the caller')
+    const caller = await definition.authenticate?.(request)
+    if (caller !== undefined && caller !== null && caller !== false) return encodeJson(caller, 'the caller')
+    throw new Error(`authenticate returned ${caller}; to admit a caller without a name, return {}`)
   } catch (error) {
     const actor = { type: name, id: request.id }
     if (isOutage(error)) throw actorErrors.auth_unavailable({ actor: labelOf(actor) }, error)

@@ -5,11 +5,14 @@ import { toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import { decodeValue } from '../api/json.ts'
 import type { AccessRequest, AuthorizationContext } from '../api/types.ts'
-import type { AuthorizeStart, KeySource, Refusals } from '../code.ts'
+import type { Access, AuthorizeStart, KeySource, Refusals } from '../code.ts'
 import { failureOf } from '../failure.ts'
+import { requestMethod } from '../hosted-type.ts'
 import { labelOf } from '../protocol.ts'
+import type { Context } from './context.ts'
 import { Keys } from './keys.ts'
 import type { LoadedType } from './loaded-type.ts'
+import type { RunnerTurn } from './turn.ts'
 
 /** Throws `actors.forbidden`. */
 export function assertAuthorized(type: LoadedType, ctx: AuthorizationContext<unknown>, request: AccessRequest): void {
@@ -32,9 +35,23 @@ export function assertAuthorized(type: LoadedType, ctx: AuthorizationContext<unk
   throw actorErrors.bad_definition({ type: type.name, problem: 'authorize must be synchronous' })
 }
 
+/** A webhook counts as a call of `onRequest`, whose body the hook does not get. */
+export function authorizeTurn(
+  turn: RunnerTurn,
+  { id, state, caller }: Context,
+  kind: Access,
+  args: readonly unknown[],
+): void {
+  const { method } = turn.start
+  const call = method === requestMethod ? { method: 'onRequest', args: [] } : { method, args }
+  const ctx = { id, state: state as object, keys: new Keys(turn.host, id), caller }
+  assertAuthorized(turn.instance.type, ctx, kind === 'call' ? { kind, ...call } : { kind })
+}
+
 export function authorizeReaders(type: LoadedType, start: AuthorizeStart, source: KeySource): Refusals {
   const { id, stored, readers } = start
-  const state = stored === undefined ? type.definition.state(id) : type.migrate(id, stored.version, stored.text)
+  const state =
+    stored === undefined ? type.definition.state(id) : type.complete(id, type.migrate(id, stored.version, stored.text))
   const keys = new Keys(source, id)
   return readers.map(({ kind, caller = '' }) => {
     try {

@@ -4,6 +4,7 @@ import { assert } from '@orbitkv/base'
 import type { EntryRequest } from '../journal-types.ts'
 import { describe, misuse } from './entry-requests.ts'
 import type { Work } from './running-steps.ts'
+import { HiddenRaces } from './hidden-races.ts'
 import { WatchedPromise } from './watched-promise.ts'
 
 export interface BegunEntry extends PromiseWithResolvers<unknown> {
@@ -13,15 +14,22 @@ export interface BegunEntry extends PromiseWithResolvers<unknown> {
   readonly promise: WatchedPromise<unknown>
   /** The number of the stretch that began it. */
   readonly stretch: number
+  /** Whether the method knew of a cancellation when it began it. */
+  readonly isLate: boolean
 }
 
 export class BegunEntries {
   /** The number of entries that the method has reached, and that of those in the stored journal up to this point. */
   reached = 0
   stored = 0
+  /** Whether the method has seen its cancellation. */
+  isCancelled = false
+  /** Describes the entries and calls that the method began after that and that were refused, by their errors. */
+  readonly refusals = new Map<unknown, string>()
   readonly #open = new Map<number, BegunEntry>()
   /** The promises of the entries and calls that have failed, and those of the calls that wait for a child, by its signal. */
   readonly #failed: (readonly [WatchedPromise<unknown>, unknown])[] = []
+  #races: HiddenRaces | undefined
   #children: Map<string, WatchedPromise<unknown>> | undefined
 
   get size(): number {
@@ -32,9 +40,27 @@ export class BegunEntries {
     return [...this.#open.values()].filter(({ promise }) => promise.isAwaited)
   }
 
+  /** The awaited entries, without the waits that have probably lost a race, unless the method can be waiting for nothing else. */
+  takers(isCalling: boolean): BegunEntry[] {
+    const { awaited } = this
+    const losers = this.#races?.losers
+    const others = losers?.length ? awaited.filter((entry) => !losers.includes(entry)) : awaited
+    return others.length > 0 || isCalling ? others : awaited
+  }
+
   get isAwaited(): boolean {
     if (this.#open.size === 0) return false
     return [...this.#open.values()].findLast(({ promise }) => promise.isAwaited) !== undefined
+  }
+
+  get shielded(): number[] | undefined {
+    if (!this.isCancelled) return undefined
+    return [...this.#open.values()].flatMap(({ index, request }) => (request.isShielded ? index : []))
+  }
+
+  onCancelled(error: unknown, refused: string | undefined): void {
+    this.isCancelled = true
+    if (refused !== undefined) this.refusals.set(error, refused)
   }
 
   /** The errors of the entries and calls whose promises the method has never used. */
@@ -44,14 +70,17 @@ export class BegunEntries {
 
   /** Describes the entries that a branch awaits. */
   get unfinished(): string[] {
-    const awaited = this.awaited.filter(({ request }) => this.#children?.get(request.name)?.isAwaited ?? true)
+    const awaited = this.takers(true).filter(({ request }) => this.#children?.get(request.name)?.isAwaited ?? true)
     return awaited.map(({ request }) => describe(request))
   }
 
   begin(request: EntryRequest, work: Work | undefined, stretch: number, onUse: () => void): BegunEntry {
     const pending = Promise.withResolvers<unknown>()
-    const promise = new WatchedPromise(pending.promise, onUse).handled()
-    const entry = { ...pending, promise, index: this.reached++, request, work, stretch }
+    const promise = new WatchedPromise(pending.promise, (combinator) => {
+      if (combinator !== undefined) this.#onCombined(entry, combinator)
+      onUse()
+    }).handled()
+    const entry: BegunEntry = { ...pending, promise, index: this.reached++, request, work, stretch, isLate: this.isCancelled }
     this.#open.set(entry.index, entry)
     return entry
   }
@@ -84,6 +113,12 @@ export class BegunEntries {
   onChild(signal: string, call: WatchedPromise<unknown>): void {
     this.#children ??= new Map()
     this.#children.set(signal, call)
+  }
+
+  #onCombined(member: BegunEntry, combinator: object): void {
+    const rival = this.#open.get(this.reached - (member.index === this.reached - 1 ? 2 : 1))
+    this.#races ??= new HiddenRaces()
+    this.#races.onMember(combinator, rival?.stretch === member.stretch ? rival : undefined)
   }
 
   /** Throws unless the method may end here. */

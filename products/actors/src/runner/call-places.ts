@@ -52,8 +52,7 @@ export class CallPlaces {
     const counts = this.#countsByPlace.get(place) ?? new Map()
     this.#countsByPlace.set(place, counts)
     const call = placed(message, `${place} false`, counts)
-    const id = digest(`${call.place} ${call.count} ${call.args}`).slice(0, 8)
-    return { ...call, signal: `${childSignal}${call.method} of ${labelOf(call.target)} (${id})` }
+    return { ...call, signal: signalOf(call) }
   }
 }
 
@@ -75,6 +74,16 @@ export class CallOrdinals {
     this.#counts.set(callee + argsDigest, ordinal)
     this.all.push(ordinal)
   }
+}
+
+/** Gives the call of a method that is no run yet its signal. The shard numbers such calls itself. */
+export function withPlainSignal(message: OutgoingMessage, counts: Map<string, number>): NestedCall {
+  return { ...message, signal: signalOf(placed(message, 'plain', counts)) }
+}
+
+/** runtime/children.ts reads the callee from this name. */
+function signalOf({ place, count, args, method, target }: NestedCall): string {
+  return `${childSignal}${method} of ${labelOf(target)} (${digest(`${place} ${count} ${args}`).slice(0, 8)})`
 }
 
 export function placedInStep(message: OutgoingMessage, { index, callCounts }: RunningStep): NestedCall {

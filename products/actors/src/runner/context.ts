@@ -98,22 +98,22 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
     work: (step: StepContext) => Value | PromiseLike<Value>,
     options?: StepOptions,
   ): Promise<Value> {
-    return this.#turn.journal.enter(() => stepRequest(name, work, options), work) as Promise<Value>
+    return this.#turn.enter(() => stepRequest(name, work, options), work) as Promise<Value>
   }
 
-  sleep(ms: number): Promise<void> {
-    return this.#turn.journal.enter(() => waitRequest('sleep', '', ms)) as Promise<void>
+  sleep(ms: number, options?: StepOptions): Promise<void> {
+    return this.#turn.enter(() => waitRequest('sleep', '', ms, options?.cancellable)) as Promise<void>
   }
 
-  waitFor<Value>(signal: string, options: { readonly timeout?: number } = {}): Promise<Value | undefined> {
+  waitFor<Value>(signal: string, options: StepOptions = {}): Promise<Value | undefined> {
     if (typeof options !== 'object' || options === null) {
       throw actorErrors.bad_argument({ name: 'the options of waitFor', expected: 'an object, such as { timeout }' })
     }
     const name = checkId(signal, 'the name of a signal')
-    return this.#turn.journal.enter(() => waitRequest('signal', name, options.timeout)) as Promise<Value>
+    return this.#turn.enter(() => waitRequest('signal', name, options.timeout, options.cancellable)) as Promise<Value>
   }
 
-  start(id: string, { method = id, args = [], replace = !this.#turn.rules.keepsFailedRuns }: StartOptions = {}): void {
+  start(id: string, { method = id, args = [], replace = false }: StartOptions = {}): void {
     const { instance } = this.#turn
     const run = checkId(id, 'the id of a run')
     if (!this.#turn.isReplaying) instance.type.assertMethod(method)
@@ -179,7 +179,7 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
     const { method = name, args = [] } = options ?? {}
     checkId(name, 'the name of a reminder')
     if (!this.#turn.isReplaying) instance.type.assertMethod(method)
-    const reminder = reminderOf(method, options ?? {}, this.now())
+    const reminder = reminderOf(method, options ?? {}, this.#turn.presentTime())
     const change = { reminder, args: encodeArguments(args) }
     // A reminder activates its actor, so restarting its schedule in `onActivate` would keep it from ever firing.
     const { keep = reminder.cron !== undefined || (reminder.every !== undefined && this.#isHook('onActivate')) } =
@@ -199,7 +199,12 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
 
   cancelReminder(name: string, options?: { readonly interrupt?: boolean }): void {
     const { effects } = this.#turn
-    effects.add('reminders', [checkId(name, 'the name of a reminder'), null, options?.interrupt === false], name)
+    if (options?.interrupt === false) {
+      const expected =
+        'left out, since a cancelled reminder commits nothing; to let one finish, make its method not reentrant'
+      throw actorErrors.bad_argument({ name: 'interrupt', expected })
+    }
+    effects.add('reminders', [checkId(name, 'the name of a reminder'), null], name)
   }
 
   emit(name: string, data?: unknown, options?: EmitOptions): void {

@@ -27,9 +27,10 @@ export function stepRequest(name: string, work: unknown, options: StepOptions = 
 }
 
 /** A duration that is computed from a deadline is negative after that deadline. */
-export function waitRequest(kind: 'sleep' | 'signal', name: string, ms: unknown): EntryRequest {
-  if (kind === 'signal' && ms === undefined) return { kind, name }
-  if (typeof ms === 'number' && ms <= durationMsMax) return { kind, name, durationMs: Math.max(0, Math.ceil(ms)) }
+export function waitRequest(kind: 'sleep' | 'signal', name: string, ms: unknown, cancellable?: boolean): EntryRequest {
+  const request = { kind, name, isShielded: cancellable === false || undefined }
+  if (kind === 'signal' && ms === undefined) return request
+  if (typeof ms === 'number' && ms <= durationMsMax) return { ...request, durationMs: Math.max(0, Math.ceil(ms)) }
   throw actorErrors.bad_argument({ name: 'a duration', expected: 'a number of milliseconds, up to 100 years' })
 }
 

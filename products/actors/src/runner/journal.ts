@@ -16,7 +16,7 @@
  */
 
 import { nextTick } from 'node:process'
-import { assert, warnOnce } from '@orbitkv/base'
+import { assert } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { decodeValue } from '../api/json.ts'
 import type { OutgoingMessage, TurnResult } from '../code.ts'
@@ -70,7 +70,6 @@ export class Journal {
   #news: 'none' | 'due' | 'stretch' = 'stretch'
   #dueAt = Infinity
   #alarmAt: number | undefined
-  #isCancelled = false
   #isAtCheckpoint = false
   /** Set once the method of a stored run has returned or thrown. */
   #ending: Ending | undefined
@@ -197,7 +196,8 @@ export class Journal {
 
   /** If the callee becomes a run, this run waits for the signal of its end, and then asks again for the stored reply. */
   async #call(given: OutgoingMessage, promiseOf: () => WatchedPromise<unknown>): Promise<unknown> {
-    let { message, source }: IdentifiedCall = this.calls.places?.identify(given) ?? { message: given }
+    let { message, source }: IdentifiedCall = this.calls.identify(given)
+    const isLate = this.entries.isCancelled
     for (;;) {
       const call = this.#addCall(message)
       if (call instanceof Error) return this.#abandon(call)
@@ -206,7 +206,7 @@ export class Journal {
         reply = await call.promise
       } catch (error) {
         this.entries.onFailed(promiseOf(), error)
-        this.#isCancelled ||= this.#turn.isOwnCancellation(error)
+        if (this.#turn.isOwnCancellation(error)) this.entries.onCancelled(error, isLate ? calleeOf(message) : undefined)
         throw this.#turn.rejections.own(error)
       }
       if (reply !== runMarker) {
@@ -217,7 +217,9 @@ export class Journal {
       message = call.message
       source = message.signal
       this.entries.onChild(message.signal!, promiseOf())
-      await this.enter(() => ({ kind: 'signal', name: message.signal! }))
+      // The child may end before a plain call is stored as a run, which would lose the signal. So that run first asks again.
+      const durationMs = this.#state === undefined ? 0 : undefined
+      await this.enter(() => ({ kind: 'signal', name: message.signal!, durationMs }))
     }
   }
 
@@ -359,7 +361,7 @@ export class Journal {
     if (isFailure) return steps.running.size + steps.ended.length === 0
     if (this.#turn.deletesActor) return true
     if (areTied) return false
-    if (this.#isCancelled) return !this.entries.isAwaited && !this.calls.isBusy
+    if (this.entries.isCancelled) return !this.entries.isAwaited && !this.calls.isBusy
     return !this.entries.awaited.some(({ request }) => request.kind === 'step')
   }
 
@@ -390,8 +392,9 @@ export class Journal {
     this.#state!.shownCount++
     this.#beginStretch()
     if (this.#replay === undefined) this.#turn.recording.add({ kind: 'outcome', index })
-    if ('error' in outcome && outcome.error.code === 'actors.run_cancelled') this.#isCancelled = true
     const reject = (error: unknown): void => {
+      if (this.#turn.isOwnCancellation(error))
+        this.entries.onCancelled(error, entry.isLate ? describe(entry.request) : undefined)
       this.entries.onFailed(entry.promise, error)
       entry.reject(this.#turn.rejections.own(error))
     }
@@ -518,14 +521,9 @@ export class Journal {
     this.#state.record(changes.state !== undefined, ended)
     if (this.steps.running.size > 0) this.#state.beforeSteps()
     recording.add({ kind: 'commit' })
-    if (recording.hasSkippedReads) {
-      const problem =
-        'reads more between its steps than a journal keeps, so a replay gets the present values of the rest'
-      warnOnce('actors.unrecorded_reads', `${turn.label} ${problem}; read large keys inside a step`)
-    }
     const requests = this.entries.takeRequests()
     // An older wait for the same signal may have lost a race within an async function, where that cannot be seen.
-    const awaited = this.entries.awaited.sort((a, b) => b.stretch - a.stretch).map(({ index }) => index)
+    const awaited = this.entries.takers(this.calls.isBusy).sort((a, b) => b.stretch - a.stretch).map(({ index }) => index)
     const activity = this.#activity
     this.mayStall =
       activity === 'idle' &&
@@ -540,6 +538,7 @@ export class Journal {
       seed: turn.seed,
       ends: ended.map(({ end }) => end),
       awaited,
+      shielded: this.entries.shielded,
       activity,
       mayStall: this.mayStall,
     }

@@ -14,6 +14,10 @@ import { answerRequest, type PlainRequest } from './request.ts'
 type Method = (ctx: ActorContext<unknown>, ...args: unknown[]) => unknown
 type View = (ctx: ViewContext<unknown>, ...args: unknown[]) => unknown
 
+export function isPlainObject(value: unknown): value is Record<string, unknown> {
+  return Object.prototype.toString.call(value) === '[object Object]'
+}
+
 export class LoadedType extends HostedType {
   readonly definition: ActorDefinition<unknown>
 
@@ -72,6 +76,14 @@ export class LoadedType extends HostedType {
       state = migrated
     }
     return state
+  }
+
+  /** Gives a stored state the top-level properties of the initial state that it lacks. */
+  complete(id: string, state: unknown): unknown {
+    const initial = this.definition.state(id)
+    if (!isPlainObject(state) || !isPlainObject(initial)) return state
+    const missing = Object.entries(initial).filter(([name]) => !Object.hasOwn(state, name))
+    return { ...state, ...Object.fromEntries(missing) }
   }
 
   validate(schema: StandardSchema<unknown>, value: unknown, what: string): unknown {

@@ -1,7 +1,7 @@
 /** An active actor whose code runs in this process. */
 
 import type { ActorCode, Instance, InstanceStart, RunningTurn, TurnHost, TurnResult, TurnStart } from '../code.ts'
-import type { LoadedType } from './loaded-type.ts'
+import { isPlainObject, type LoadedType } from './loaded-type.ts'
 import { RunnerTurn } from './turn.ts'
 
 export class LocalInstance implements Instance {
@@ -10,6 +10,7 @@ export class LocalInstance implements Instance {
   readonly actor: InstanceStart
   readonly #generation: number
   #memory: Record<string, unknown> | undefined
+  #initial: (readonly [name: string, value: unknown])[] | undefined
 
   constructor(code: ActorCode, type: LoadedType, actor: InstanceStart) {
     this.code = code
@@ -25,6 +26,16 @@ export class LocalInstance implements Instance {
   get memory(): Record<string, unknown> {
     this.#memory ??= {}
     return this.#memory
+  }
+
+  /** Returns a top-level property of the initial state that this state lacks, apart from those with the value `ignored`. */
+  missingIn(state: unknown, ignored?: null): string | undefined {
+    if (this.#initial === undefined) {
+      const initial = this.type.definition.state(this.actor.id)
+      this.#initial = isPlainObject(initial) ? Object.entries(initial).filter(([, value]) => value !== undefined) : []
+    }
+    const missing = this.#initial.find(([name, value]) => Object(state)[name] === undefined && value !== ignored)
+    return missing && isPlainObject(state) ? missing[0] : undefined
   }
 
   run(start: TurnStart, host: TurnHost): TurnResult | RunningTurn {

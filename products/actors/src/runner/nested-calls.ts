@@ -2,15 +2,15 @@
 
 import { toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
+import type { OutgoingMessage } from '../code.ts'
 import { digest } from '../digest.ts'
 import { isRoutingError } from '../failure.ts'
-import { type NestedCall, runMarker } from '../journal-types.ts'
+import type { NestedCall } from '../journal-types.ts'
 import { type Outcome, resultOf } from '../protocol.ts'
 import type { BegunEntries } from './begun-entries.ts'
-import { CallOrdinals, CallPlaces, calleeOf } from './call-places.ts'
+import { CallOrdinals, CallPlaces, calleeOf, type IdentifiedCall, withPlainSignal } from './call-places.ts'
 import type { RecordedCall } from './replay.ts'
 import { SentCalls } from './sent-calls.ts'
-import { stayFor } from './stays.ts'
 import type { RunnerTurn } from './turn.ts'
 
 export interface PendingCall extends PromiseWithResolvers<string> {
@@ -43,6 +43,7 @@ export class NestedCalls {
    */
   #times: number[]
   #timesRead = 0
+  #plainCounts: Map<string, number> | undefined
   #sent: SentCalls
 
   constructor(turn: RunnerTurn, entries: BegunEntries, onReply: () => void) {
@@ -78,6 +79,13 @@ export class NestedCalls {
     this.#sent = new SentCalls()
   }
 
+  /** A hook cannot become a run, so it waits in memory for a callee that does. */
+  identify(given: OutgoingMessage): IdentifiedCall {
+    if (this.places !== undefined) return this.places.identify(given)
+    this.#plainCounts ??= new Map()
+    return { message: this.#turn.start.isHook ? given : withPlainSignal(given, this.#plainCounts) }
+  }
+
   add(message: NestedCall, recorded?: RecordedCall): PendingCall {
     const followsEntry = recorded === undefined && this.places?.followsEntry === true
     const call = { ...Promise.withResolvers<string>(), message: { ...message, ...recorded?.message }, followsEntry }
@@ -99,7 +107,6 @@ export class NestedCalls {
   replay(id: number, outcome: Outcome): boolean {
     const call = this.unsent.get(id)
     if (call === undefined) return false
-    this.#turn.effects.renewLimits()
     this.#repeated?.delete(id)
     settle(call, () => resultOf(outcome))
     return this.unsent.delete(id)
@@ -119,18 +126,14 @@ export class NestedCalls {
         this.replies.push(() => {
           turn.recording.add({ kind: 'reply', call: id, outcome }, bytes)
           this.#repeated?.delete(id)
-          if (turn.start.run !== undefined) turn.effects.renewLimits()
           show()
         })
         this.#onReply()
       }
       this.inFlight++
-      const sent = turn.host.call(this.#ordinals ? { ...message, ordinal: this.#ordinals.all[id] } : message, progress)
+      const sent = turn.host.call({ ...message, ordinal: this.#ordinals?.all[id], hasDrawn: turn.hasDrawn }, progress)
       progress = undefined
-      const reply =
-        turn.start.run === undefined
-          ? turn.unlockFor(sent)
-          : sent.then((text) => (text === runMarker ? stayFor(turn, message) : text))
+      const reply = turn.start.run === undefined ? turn.unlockFor(sent) : sent
       reply.then(
         (result) => arrive({ result }, result.length, () => resolve(result)),
         (error: unknown) => {

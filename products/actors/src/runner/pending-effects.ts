@@ -28,37 +28,18 @@ export class PendingEffects {
   readonly #turn: { readonly step: RunningStep | undefined }
   #effects: Effect[] = []
   #bytes = 0
-  /** The effects from before the last `renewLimits`. */
-  #earlierCount = 0
-  #earlierBytes = 0
   #reservations = 0
 
   constructor(turn: { readonly step: RunningStep | undefined }) {
     this.#turn = turn
   }
 
-  get isOverLimit(): boolean {
-    return this.#effects.length > effectsMax || this.#bytes > effectBytesMax
-  }
-
-  /**
-   * Call it when a run gets a reply, which may be that of a child. A wait for that child would have committed, so the limits start
-   * anew. A run over them stays for no further child, but after a crash it may get one more reply at once.
-   */
-  renewLimits(): void {
-    if (this.#effects.length > 2 * effectsMax || this.#bytes > 2 * effectBytesMax) return
-    this.#earlierCount = this.#effects.length
-    this.#earlierBytes = this.#bytes
-  }
-
   /** `text` is the part of the item that counts against the limit. */
   add<List extends keyof Effects>(list: List, item: Effects[List][number], text: string): void {
     const what = 'the sum of keys, messages, reminders and events of one call'
-    if (this.#effects.length - this.#earlierCount >= effectsMax)
-      throw actorErrors.too_large({ what, max: effectsMax, unit: 'items' })
+    if (this.#effects.length >= effectsMax) throw actorErrors.too_large({ what, max: effectsMax, unit: 'items' })
     const bytes = Buffer.byteLength(text)
-    if (this.#bytes - this.#earlierBytes + bytes > effectBytesMax)
-      throw actorErrors.too_large({ what, max: effectBytesMax, unit: 'bytes' })
+    if (this.#bytes + bytes > effectBytesMax) throw actorErrors.too_large({ what, max: effectBytesMax, unit: 'bytes' })
     this.#push({ list, item, bytes, step: this.#turn.step } as Effect)
   }
 
@@ -129,7 +110,7 @@ export class PendingEffects {
 
   #keep(effects: readonly Effect[]): void {
     this.#effects = []
-    this.#bytes = this.#earlierCount = this.#earlierBytes = 0
+    this.#bytes = 0
     this.keys.clear()
     this.reminders.clear()
     for (const effect of effects) this.#push(effect)

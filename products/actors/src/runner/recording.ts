@@ -19,8 +19,6 @@ export class Recording {
   callCount = 0
   #observations: Observation[] = []
   #bytes = 0
-  /** Whether the run has read more than its journal keeps. */
-  hasSkippedReads = false
   #readBytes = 0
 
   constructor(stored: readonly Observation[] = []) {
@@ -40,7 +38,7 @@ export class Recording {
     const bytes = readBytesOf(name, value)
     if (last?.kind === 'read' && last.value === value && last.name === name) last.count++
     else if (!isBulkRead(read)) this.add(read, bytes - observationBytes)
-    else if (this.#readBytes + bytes > journalBytesMax) this.hasSkippedReads = true
+    else if (this.#readBytes + bytes > journalBytesMax) this.#bytes = Infinity
     else {
       this.#readBytes += bytes
       this.#observations.push(read)

@@ -92,8 +92,9 @@ export class RunState {
     const turn = this.#turn
     const { version, text } = this.#edits.length === 0 ? turn.loaded : turn.load(this.#edited())
     const { base } = turn.recording
-    const loaded = turn.load(stored)
-    if (!turn.hasState(loaded.text)) this.held.follow(loaded.text, this.#hint)
+    if (!turn.hasState(turn.load(stored).text)) this.held.follow(turn.loaded.text, this.#hint)
+    if (turn.complete(turn.state)) this.held.follow(turn.loaded.text, this.#hint)
+    const { loaded } = turn
     if (loaded.text !== text || base?.version !== version) turn.recording.addState(loaded)
     this.#snapshot = snapshotOf(turn.state)
     this.#hasRecordedParts = true

@@ -16,7 +16,6 @@ import { decodeStored, encodeResult } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
 import { encodeValue } from '../api/json.ts'
 import type {
-  Access,
   Effects,
   KeyEntry,
   KeyRange,
@@ -30,20 +29,20 @@ import type {
 } from '../code.ts'
 import { randomKey } from '../digest.ts'
 import { asMethodError, failureOf, isRoutingError, migrationFailureOf, reasonOf, shownCharsMax } from '../failure.ts'
-import { cancelledMarker } from '../journal-types.ts'
+import { cancelledMarker, type EntryRequest } from '../journal-types.ts'
 import { labelOf } from '../protocol.ts'
-import type { RunRules } from '../rules.ts'
-import { assertAuthorized } from './authorize.ts'
+import { authorizeTurn } from './authorize.ts'
 import { Context } from './context.ts'
 import { Journal } from './journal.ts'
-import { Keys, listChanged } from './keys.ts'
+import { listChanged } from './keys.ts'
+import { isPlainObject } from './loaded-type.ts'
 import type { LocalInstance } from './local-instance.ts'
 import { Pauses } from './pauses.ts'
 import { createsActor, PendingEffects, type Selection } from './pending-effects.ts'
 import { nameOfRead } from './read-names.ts'
 import { Recording } from './recording.ts'
 import { Rejections } from './rejections.ts'
-import type { RunningStep } from './running-steps.ts'
+import type { RunningStep, Work } from './running-steps.ts'
 import { readOnly, sharedResult } from './shared.ts'
 
 export class RunnerTurn implements KeySource {
@@ -51,6 +50,10 @@ export class RunnerTurn implements KeySource {
   readonly start: TurnStart
   readonly host: TurnHost
   deletesActor = false
+  /** Whether the method has used `TurnStart.draws`. */
+  hasDrawn = false
+  /** Whether a trial has reached something for which it needs its turn. */
+  #needsTurn = false
   readonly #context: Context
   #isEnded = false
   #endReason: unknown
@@ -98,11 +101,6 @@ export class RunnerTurn implements KeySource {
   get rejections(): Rejections {
     this.#rejections ??= new Rejections(this.instance.code)
     return this.#rejections
-  }
-
-  get rules(): RunRules {
-    const { type } = this.instance
-    return this.start.run === undefined ? type.rules : type.rulesOfRun(this.start.run.rules)
   }
 
   get isReplaying(): boolean {
@@ -163,7 +161,7 @@ export class RunnerTurn implements KeySource {
   }
 
   get seed(): string {
-    this.#seed ??= this.start.run?.seed ?? randomKey()
+    this.#seed ??= this.start.run?.seed ?? this.start.draws?.seed ?? randomKey()
     return this.#seed
   }
 
@@ -179,6 +177,7 @@ export class RunnerTurn implements KeySource {
     try {
       const first = run?.observations.at(0)
       this.state = decodeStored(this.load(first?.kind === 'state' ? first : stored).text)
+      if (first === undefined && this.complete(this.state)) this.state = decodeStored(this.#loadedText)
       if (run !== undefined) this.#journal = new Journal(this)
       const code = isHook ? type.hook(method) : type.method(method)
       const recorded = run?.observations.find(({ kind }) => kind === 'args')
@@ -186,7 +185,8 @@ export class RunnerTurn implements KeySource {
       const values = isRecorded
         ? (decodeStored(recorded.text) as unknown[])
         : type.argumentsFor(method, this.start.args)
-      if (access !== undefined && type.definition.authorize !== undefined) this.#authorize(access, values)
+      if (access !== undefined && type.definition.authorize !== undefined)
+        authorizeTurn(this, this.#context, access, values)
       const hasSchemas = first === undefined && type.definition.inputs?.[method] !== undefined
       // An async method may change its arguments before it returns. Any other is rarely a run, and should not pay for one.
       if (hasSchemas && isAsyncFunction(code)) this.#recordArguments(values)
@@ -195,7 +195,7 @@ export class RunnerTurn implements KeySource {
         run === undefined
           ? code(this.#context, ...values)
           : this.rejections.follow(() => code(this.#context, ...values))
-      if (this.start.isShared && isThenable(value)) {
+      if (this.#needsTurn || (this.start.isShared && !this.start.trial && isThenable(value))) {
         Promise.resolve(value).catch(() => {})
         throw readOnly(this, 'return a promise')
       }
@@ -225,7 +225,15 @@ export class RunnerTurn implements KeySource {
     return this.observe(nameOfRead(range), () => listChanged(this.host, id, range, this.#keysOfSteps))
   }
 
+  /** Implements `ctx.now`, which gives every attempt of a step, message or reminder the same time. */
   now(): number {
+    const { draws } = this.start
+    if (draws === undefined) return this.step?.time ?? this.presentTime()
+    this.hasDrawn = true
+    return this.observe('now', () => draws.time)
+  }
+
+  presentTime(): number {
     const isBetweenSteps = this.start.run !== undefined && this.step === undefined && !this.isReplaying
     return this.observe('now', () => (isBetweenSteps ? this.journal.calls : this.host).now())
   }
@@ -233,11 +241,24 @@ export class RunnerTurn implements KeySource {
   /** Returns 32 random bytes, which follow from the seed and the place of the draw. */
   draw(): Buffer {
     const { step } = this
+    this.hasDrawn = this.start.draws !== undefined
     const place = step === undefined ? this.#draws++ : `${step.index} ${step.draws++}`
     return hash('sha256', `${this.seed} ${place}`, 'buffer')
   }
 
+  enter(requestOf: () => EntryRequest, work?: Work): Promise<unknown> {
+    return this.start.trial ? this.#endTrial() : this.journal.enter(requestOf, work)
+  }
+
+  /** The promise never settles, so that no `catch` of the method takes this for a failure. */
+  #endTrial(): Promise<never> {
+    this.#needsTurn = true
+    if (this.#reject !== undefined) this.fail(readOnly(this, 'take a step, wait or call an actor'))
+    return new Promise(() => {})
+  }
+
   call(message: OutgoingMessage): Promise<unknown> {
+    if (this.start.trial) return this.#endTrial()
     return this.#isEnded ? this.unlockFor(Promise.reject(this.#endedError)) : this.journal.call(message)
   }
 
@@ -344,12 +365,6 @@ export class RunnerTurn implements KeySource {
     return this.rejections.own(actorErrors.call_ended(this.details))
   }
 
-  #authorize(kind: Access, args: readonly unknown[]): void {
-    const { id, state, caller } = this.#context
-    const ctx = { id, state: state as object, keys: new Keys(this.host, id), caller }
-    assertAuthorized(this.instance.type, ctx, kind === 'call' ? { kind, method: this.start.method, args } : { kind })
-  }
-
   #finishLater(pending: unknown): RunningTurn {
     const finished = new Promise<TurnResult>((resolve, reject) => {
       this.#reject = reject
@@ -364,7 +379,9 @@ export class RunnerTurn implements KeySource {
       }
       const onError = async (error: unknown): Promise<void> => {
         // A run that lets its cancellation pass has not failed, so the changes of its `finally` commit.
-        if (this.isOwnCancellation(error)) return finish(undefined, error)
+        const entry = this.#journal?.entries.refusals.get(error)
+        if (entry === undefined && this.isOwnCancellation(error)) return finish(undefined, error)
+        if (entry !== undefined) error = actorErrors.compensation_refused({ ...Object(error).details, entry })
         if (this.start.run !== undefined && !this.#isEnded) await this.#journal!.untilOver(true)
         this.#failMethod(error)
       }
@@ -422,7 +439,7 @@ export class RunnerTurn implements KeySource {
   /** The changes made so far. With `isStored`, the actor gets a state record even if nothing has changed. */
   #changes(result: string, isStored: boolean): TurnResult {
     this.assertRunning()
-    if (this.start.isShared) return sharedResult(this, result, this.#effects?.finish())
+    if (this.start.isShared) return sharedResult(this, result, this.#effects?.finish(), this.#reject !== undefined)
     this.#journal?.state?.held.assertNothingLost()
     const { deletesActor } = this
     const running = this.start.run && this.#journal?.steps.running
@@ -483,8 +500,9 @@ export class RunnerTurn implements KeySource {
       runState.follow(stored)
       return
     }
-    recording.addState(this.load(stored))
-    const fresh = decodeStored(this.#loadedText)
+    let fresh = decodeStored(this.load(stored).text)
+    if (this.complete(fresh)) fresh = decodeStored(this.#loadedText)
+    recording.addState(this.loaded)
     if (!isPlainObject(old) || !isPlainObject(fresh)) this.state = fresh
     else {
       // Update in place, since the method may hold the object in a variable.
@@ -502,6 +520,15 @@ export class RunnerTurn implements KeySource {
     else if (stored.version === type.version) this.#loadedText = stored.text
     else this.#loadedText = this.#migrate(stored)
     return this.loaded
+  }
+
+  /** Adds the properties that the loaded state lacks. As after a migration, the next commit stores it. */
+  complete(state: unknown): boolean {
+    const { type, actor } = this.instance
+    if (this.#storedVersion === undefined || this.instance.missingIn(state) === undefined) return false
+    this.#loadedText = type.encode(type.complete(actor.id, state), 'the state')
+    this.#storedVersion = 0
+    return true
   }
 
   #migrate({ version, text }: StoredState): string {
@@ -522,6 +549,11 @@ export class RunnerTurn implements KeySource {
         : this.#storedVersion !== type.version
     if (text === this.#loadedText && !needsRecord) return undefined
     if (type.definition.schema !== undefined) this.#validate(text)
+    const removed = this.instance.missingIn(this.state, null)
+    if (removed !== undefined) {
+      const expected = `stored with its property ${removed}, which would otherwise get its initial value again; set it to null`
+      throw actorErrors.bad_argument({ name: 'the state', expected })
+    }
     return text
   }
 
@@ -562,8 +594,4 @@ export class RunnerTurn implements KeySource {
 
 function isThenable(value: unknown): boolean {
   return typeof value === 'object' && value !== null && typeof Object(value).then === 'function'
-}
-
-function isPlainObject(value: unknown): value is Record<string, unknown> {
-  return Object.prototype.toString.call(value) === '[object Object]'
 }

@@ -9,6 +9,9 @@
 
 type Handler<From, To> = ((value: From) => To | PromiseLike<To>) | null | undefined
 
+/** `combinator` is the first function that a combinator has passed to `then`. */
+type OnUse = (combinator?: object) => void
+
 interface Listener {
   readonly onValue: unknown
   readonly onError: unknown
@@ -19,7 +22,7 @@ interface Listener {
 const decided = new WeakMap<object, unknown>()
 
 export class WatchedPromise<Value> extends Promise<Value> {
-  readonly #onUse: () => void
+  readonly #onUse: OnUse
   readonly #listeners: Listener[] = []
   #reads = 0
 
@@ -35,7 +38,7 @@ export class WatchedPromise<Value> extends Promise<Value> {
     })
   }
 
-  constructor(source: Promise<Value>, onUse: () => void) {
+  constructor(source: Promise<Value>, onUse: OnUse) {
     super((resolve, reject) => source.then(resolve, reject))
     this.#onUse = onUse
   }
@@ -62,6 +65,7 @@ export class WatchedPromise<Value> extends Promise<Value> {
   override then<A = Value, B = never>(onValue?: Handler<Value, A>, onError?: Handler<unknown, B>): Promise<A | B> {
     // Each call of the inherited method reads `constructor` too.
     if (onValue?.name === '' && String(onValue).endsWith('{ [native code] }')) {
+      this.#onUse(onValue)
       this.#reads--
       super.then(
         () => decided.set(onValue, true),
@@ -73,6 +77,10 @@ export class WatchedPromise<Value> extends Promise<Value> {
     this.#listeners.push({ onValue, onError, next })
     return next
   }
+}
+
+export function isDecided(combinator: object): boolean {
+  return decided.has(combinator)
 }
 
 function hasLost({ onValue, onError }: Listener): boolean {

@@ -146,7 +146,7 @@ export function acknowledge(environment: Environment, request: AcknowledgeReques
   for (const { sender, sequence, time } of request.messages) {
     const key = address.key(peerSuffix(sender))
     const inbox = records.get('inbox', key)?.header
-    if (inbox?.sequence !== sequence || inbox.attempts > 0 || inbox.isRunning) continue
+    if (inbox?.sequence !== sequence || inbox.attempts > 0 || inbox.isRunning || inbox.draws || inbox.passed) continue
     batch.put('inbox', key, inbox, '', Math.max(0, time - batch.now) + rememberedMs)
   }
   for (const call of request.calls) {

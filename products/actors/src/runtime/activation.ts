@@ -14,6 +14,7 @@ import { eraseSome } from '../storage/erasure.ts'
 import { ActorAddress } from '../storage/keys.ts'
 import { Attempt, type Steps } from './attempt.ts'
 import type { Environment } from './environment.ts'
+import { Hold } from './hold.ts'
 import type { AttemptMark, Job } from './job.ts'
 import { isSharedJob } from './job-checks.ts'
 import { Mailbox, type MailboxTotals } from './mailbox.ts'
@@ -51,6 +52,11 @@ export class Activation {
   preloaded: Set<string> | undefined
   /** The number of writes to the actor's state and keys. */
   writes = 0
+  /** Absent until a job has needed the actor's runs. */
+  hold: Hold | undefined
+  /** How many attempts it has had, and how many wait for a run or an exclusive method. */
+  arrivals = 0
+  queuedCount = 0
   /** When its last job ended. */
   usedAt = 0
   /** The previous and next entries in the LRU list of idle activations. */
@@ -91,23 +97,25 @@ export class Activation {
     return { node, shard: shard.id, epoch: shard.epoch, grantedAt: this.#grantedAt, expiresAt }
   }
 
-  /** The number of attempts that wait for the lock or for an exclusive method. */
+  /** The number of attempts that wait for the lock or for their turn. */
   get waiterCount(): number {
-    return this.mailbox.waiters.length + (this.environment.runs.exclusive.find(this.address)?.waiters.size ?? 0)
+    return this.mailbox.waiters.length + this.queuedCount
   }
 
   /** The waiting attempts that have not started. */
   get newcomers(): Attempt[] {
     const queued = this.environment.runs.exclusive.find(this.address)?.waiters ?? []
-    return [...this.mailbox.waiters.flatMap(({ who, isResuming }) => (isResuming ? [] : who)), ...queued]
+    return [
+      ...this.mailbox.waiters.flatMap(({ who, isResuming }) => (isResuming ? [] : who)),
+      ...queued,
+      ...(this.hold?.waiters ?? []),
+    ]
   }
 
   get waits(): WaitsReply {
     const { holder } = this.mailbox
     const callers = this.newcomers.flatMap(({ job }) => job.origin?.chain.at(-1) ?? [])
-    const awaited = this.turns.flatMap(({ callees, stored }) => [...callees, ...(stored?.stays?.children ?? [])])
     return {
-      awaited,
       callees: holder?.turn === undefined || holder.turn.isReentrant ? [] : [...holder.turn.callees],
       callers,
     }
@@ -131,6 +139,15 @@ export class Activation {
     return this.#byIdentity?.has(identity) === true
   }
 
+  attemptOf(identity: string): Attempt | undefined {
+    return this.#byIdentity?.get(identity)
+  }
+
+  /** Call it under the lock. */
+  loadHold(): void {
+    this.hold = new Hold(this, this.environment.records.range('runs', this.address.range()))
+  }
+
   /** Cancels the waiting or running job with this identity and owner. Returns whether there was one. */
   cancel(identity: string, owner: string | undefined): boolean {
     const attempt = this.#byIdentity?.get(identity)
@@ -140,9 +157,10 @@ export class Activation {
   }
 
   /** The instance in which a shared job can run without the lock. After a reload, that is the old one while it is busy. */
-  sharedInstance(job: Job): Instance | undefined {
+  sharedInstance({ job, trial }: Attempt): Instance | undefined {
     const { instance, isActive } = this
-    if (!isActive || instance === undefined || !isSharedJob(instance.type, job)) return undefined
+    if (!isActive || instance === undefined) return undefined
+    if (!(trial ? instance.type.isSynchronous(job.method) : isSharedJob(instance.type, job))) return undefined
     // The connections must not change under a method that has listed them.
     if (job.kind === 'hook' && this.mailbox.holder?.turn?.hasListedConnections) return undefined
     const isBusy = this.mailbox.holder !== undefined || this.mailbox.isPaused
@@ -153,8 +171,8 @@ export class Activation {
   onActivated(): void {
     this.isActive = true
     this.environment.observer?.onActivation(this.address.type)
-    if (this.#sharedCount === 0) return
-    for (const attempt of this.newcomers) if (attempt.isShared && !attempt.hasStarted) this.mailbox.leave(attempt)
+    for (const { who } of [...this.mailbox.waiters])
+      if ((who.isShared || who.trial) && !who.hasStarted) this.mailbox.leave(who)
   }
 
   /** Call it after the write that deletes the actor. */
@@ -172,9 +190,7 @@ export class Activation {
     for (const attempt of this.attempts) {
       const { guard, method } = attempt.job
       if (attempt === by || guard?.reminderName !== reminder || attempt.turn === undefined) continue
-      const error = actorErrors.cancelled({ actor: this.label, method, reminder })
-      error.message += '; to let a reminder finish, cancel it with interrupt: false'
-      attempt.abort(error)
+      attempt.abort(actorErrors.cancelled({ actor: this.label, method, reminder }))
     }
   }
 

@@ -14,6 +14,7 @@ import { DeadlockDetector } from './deadlocks.ts'
 import type { Environment } from './environment.ts'
 import type { AttemptMark, Job } from './job.ts'
 import type { MailboxTotals } from './mailbox.ts'
+import { Delivery } from './messages.ts'
 import { Permits } from './permits.ts'
 
 /** Limits how long one tick blocks the event loop. */
@@ -60,19 +61,22 @@ export class Activations implements ActivationOwner {
   isIdle(runCallees: readonly string[]): boolean {
     const pending = [...this.#pending]
     const waiting = new Set(runCallees.length === 0 ? [] : [...runCallees, ...pending.map(({ label }) => label)])
-    const waits = ({ turn, place }: Attempt): boolean =>
-      place?.state.use === 'waiting' ||
-      (turn !== undefined &&
-        (turn.isStaying || (turn.callees.length > 0 && turn.callees.every((callee) => waiting.has(labelOf(callee))))))
+    const waits = (attempt: Attempt): boolean => {
+      const callees = attempt.turn?.callees ?? []
+      if (this.environment.runs.exclusive.waiters.has(attempt)) return true
+      return callees.length > 0 && callees.every((callee) => waiting.has(labelOf(callee)))
+    }
     return pending.every(({ mailbox, attempts }) => {
       const running = mailbox.holder === undefined ? [...attempts] : [mailbox.holder]
       return running.length > 0 && running.every(waits)
     })
   }
 
-  /** The number of messages, reminders and runs in progress. */
+  /** The number of messages, reminders and runs in progress, apart from the messages whose senders have stopped waiting. */
   get backgroundJobs(): number {
-    return this.#attempts().filter(({ job }) => job.mark !== undefined).length
+    return this.#attempts().filter(
+      ({ job, isStalled }) => job.mark !== undefined && !(isStalled && job.guard instanceof Delivery),
+    ).length
   }
 
   find({ type, id }: ActorName): Activation | undefined {
@@ -134,7 +138,6 @@ export class Activations implements ActivationOwner {
     this.isDraining = true
     this.environment.owner.beginTurn()
     for (const attempt of this.#attempts()) {
-      attempt.turn?.stored?.stays?.release()
       if (attempt.job.mark !== undefined && !attempt.hasStarted)
         attempt.abort(routingErrors.unavailable({ shard: this.environment.shard.id }))
     }

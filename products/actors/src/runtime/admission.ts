@@ -12,14 +12,13 @@ import type { KeySource, Refusals } from '../code.ts'
 import { digest } from '../digest.ts'
 import { contextValues } from '../empty-context.ts'
 import { publicFailureOf } from '../failure.ts'
-import { type HostedType, requestMethod } from '../hosted-type.ts'
+import type { HostedType } from '../hosted-type.ts'
 import { type ActorName, labelOf, type Sender } from '../protocol.ts'
 import type { EventsRequest, Reader } from '../protocol-clients.ts'
 import { ActorAddress } from '../storage/keys.ts'
 import type { Records } from '../storage/records.ts'
 import { getKey, listKeys } from './actor-keys.ts'
 import { type Environment, resume } from './environment.ts'
-import { findGuest, warnOfRecheck } from './login-guesses.ts'
 
 /** How long an accepted caller is cached. Tokens are rechecked at the same interval. */
 const rememberedMs = 5 * second
@@ -32,10 +31,8 @@ const callerBytesMax = 4096
 type Applicant = ActorName & Sender & Pick<EventsRequest, 'admittedAs'>
 
 interface Login {
-  caller: Promise<string>
+  readonly caller: Promise<string>
   readonly context: unknown[]
-  /** Set once a connection has asked. It resolves to the caller if that is an invented guest. */
-  guest?: Promise<string | undefined>
 }
 
 export class Admission {
@@ -52,12 +49,11 @@ export class Admission {
 
   /**
    * Rejects requests for internal methods, authenticates the sender, and then calls `admitted` with the caller as JSON
-   * text. It is synchronous if the type has no `authenticate`. With `findsGuest`, it also tells whether that caller is invented.
+   * text. It is synchronous if the type has no `authenticate`.
    */
   admit<Reply>(
     request: Applicant & { readonly method?: string },
-    admitted: (caller: string | undefined, isGuest?: boolean) => Reply | Promise<Reply>,
-    findsGuest = false,
+    admitted: (caller: string | undefined) => Reply | Promise<Reply>,
   ): Reply | Promise<Reply> {
     const type = this.#environment.registry.get(request.type)
     const { internal } = type
@@ -67,15 +63,13 @@ export class Admission {
       throw actorErrors.internal({ what: `method ${method} of actor type ${type.name}` })
     }
     const run = (): Reply | Promise<Reply> => {
-      if (!type.hasHook('authenticate') || method === requestMethod) return admitted(undefined)
-      const { caller, guest } = this.#loginOf(type, request, findsGuest)
-      const enter = (text: string, isGuest?: boolean): Reply | Promise<Reply> => {
+      if (!type.hasHook('authenticate') || !type.isGuarded(method)) return admitted(undefined)
+      return this.#callerOf(type, request).then((caller) => {
         resume(this.#environment)
-        return admitted(text, isGuest)
-      }
-      return findsGuest ? caller.then(async (text) => enter(text, text === (await guest))) : caller.then(enter)
+        return admitted(caller)
+      })
     }
-    if (type.manifest.errors === 'all') return run()
+    if (!type.hidesErrorsFrom(request)) return run()
     return new Promise<Reply>((resolve) => resolve(run())).catch((error: unknown) => {
       throw publicFailureOf(error, request, method ?? 'the request')
     })
@@ -97,50 +91,36 @@ export class Admission {
       getKey: (_, key) => (stored ? getKey(current(), address, key) : ''),
       listKeys: (_, range) => (stored ? listKeys(current(), address, range) : []),
     }
-    const shown = (error: unknown): unknown => {
+    const shown = (error: unknown, isVisitor?: boolean): unknown => {
       if (error instanceof OrbitError) this.#environment.onFailure(address, 'authorize', error)
-      return registry.find(type)?.manifest.errors === 'public' ? publicFailureOf(error, address, 'authorize') : error
+      return registry.find(type)?.hidesErrorsFrom({ isVisitor }) ? publicFailureOf(error, address, 'authorize') : error
     }
     try {
       const refusals = await registry.authorize({ type, id, stored, readers }, keys)
-      return refusals.map((refusal) => refusal && toPlainError(shown(fromPlainError(refusal))))
+      return refusals.map(
+        (refusal, index) => refusal && toPlainError(shown(fromPlainError(refusal), readers[index].isVisitor)),
+      )
     } catch (error) {
-      throw shown(error)
+      throw shown(
+        error,
+        readers.some(({ isVisitor }) => isVisitor),
+      )
     }
   }
 
-  #loginOf(type: HostedType, applicant: Applicant, findsGuest: boolean): Login {
-    const { id, credentials, user, headers, admittedAs, resumedAs } = applicant
-    const { logins } = type.rules
-    // A gateway of release 0.7.0 asks even so.
-    if (admittedAs !== undefined && logins === 'once') return { caller: Promise.resolve(admittedAs), context: [] }
+  #callerOf(type: HostedType, applicant: Applicant): Promise<string> {
+    const { id, credentials, user, headers, admittedAs, resumedAs, connection, visit } = applicant
+    // Two visitors without credentials may have the same headers, and the hook may invent a name for each.
+    const keyOf = (input: string): string =>
+      `${type.name} ${credentials || !visit ? '' : (connection ?? visit)} ${input.length <= keyCharsMax ? input : digest(input)}`
     this.#forgetIfDue()
     let input = JSON.stringify({ id, credentials, user, headers, admittedAs })
     // The answer to a repetition is remembered apart, so that it admits no call.
-    if (resumedAs !== undefined && logins !== 'once' && !this.#callers.has(keyOf(type, input)))
+    if (resumedAs !== undefined && !this.#callers.has(keyOf(input)))
       input = JSON.stringify({ id, credentials, user, headers, resumedAs })
-    const key = keyOf(type, input)
     // Without credentials, the hook may find its user in an `AsyncLocalStorage`, so another context cannot share the result.
     const context = credentials || this.#environment.registry.isIsolated ? [] : contextValues()
-    const login = this.#remember(key, context, () => this.#authenticate(type, id, input))
-    if (admittedAs !== undefined) {
-      login.caller.catch((error: unknown) => {
-        if (hasCode(error, 'actors.unauthenticated'))
-          warnOfRecheck(type, 'actors.unauthenticated', 'refused an open stream')
-      })
-    }
-    if (findsGuest && logins === 'guessed' && !credentials && login.guest === undefined) {
-      const { caller } = login
-      const repeat = (first: string): Promise<string> =>
-        this.#authenticate(
-          type,
-          id,
-          JSON.stringify({ id, user, headers, credentials, admittedAs: admittedAs ?? first }),
-        )
-      login.guest = caller.then((first) => findGuest(type, first, () => repeat(first))).catch(() => undefined)
-      login.caller = login.guest.then((guest) => guest ?? caller)
-    }
-    return login
+    return this.#remember(keyOf(input), context, () => this.#authenticate(type, id, input)).caller
   }
 
   #remember(key: string, context: unknown[], authenticate: () => Promise<string>): Login {
@@ -195,8 +175,4 @@ export class Admission {
     this.#clearedAtMs = nowMs
     this.#generation = registry.generation
   }
-}
-
-function keyOf({ name }: HostedType, input: string): string {
-  return name + (input.length <= keyCharsMax ? input : ` ${digest(input)}`)
 }

@@ -5,7 +5,7 @@
  *
  * Invariant: a turn starts and writes only while its attempt holds the lock. The lock is released when the write is
  * appended to the log, not when it commits. That is safe because the shard host delays each reply until the commit.
- * A shared method needs no lock, since it writes only what an operator may. An exclusive one also needs its place (exclusive-queue.ts).
+ * A shared method needs no lock, since it writes only what an operator may. Any other also needs its turn (hold.ts, exclusive-queue.ts).
  *
  * The steps are generators that yield a promise only when they must wait, so an embedded call usually creates no
  * promise. Those that use the store are `attempts`, which wait for the disk under the lock, so jobs keep their order. The
@@ -16,17 +16,17 @@ import { hasCode, OrbitError } from '@orbitkv/base'
 import { attempts } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
-import { type Instance, TurnLost, type TurnResult } from '../code.ts'
+import { type Instance, TurnLost, type TurnResult, type TurnStart } from '../code.ts'
 import { digest } from '../digest.ts'
 import type { HookName } from '../hosted-type.ts'
 import { type Outcome, resultOf } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import type { Activation } from './activation.ts'
-import { currentChild, stayMsForStep } from './child-stays.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
 import type { Place } from './exclusive-queue.ts'
 import type { AttemptMark, Job } from './job.ts'
 import { assertNoCycle, assertRoom, hostedTypeOf, isExclusiveJob, isRefusal, isSharedJob } from './job-checks.ts'
+import { chooseInstance, deactivate, undoCreation } from './lifecycle.ts'
 import type { Permits } from './permits.ts'
 import { askParent } from './queued-children.ts'
 import { ShardTurn } from './turn.ts'
@@ -49,7 +49,16 @@ export class Attempt {
   readonly activation: Activation
   readonly job: Job
   readonly isShared: boolean
+  readonly arrival: number
   place: Place | undefined
+  /** Present while its method runs as a shared one on trial. */
+  trial: TurnStart['trial']
+  /** Whether that trial has shown that it may pass a holder. */
+  mayPass = false
+  /** The ids of the runs that have kept it out. */
+  awaitedRuns: Set<string> | undefined
+  /** Whether it has had to wait for a method that may be waiting for a signal. */
+  isStalled = false
   /** Whether a duplicate of the job arrived meanwhile or is likely to, or its turn was restarted. */
   hasCopies = false
   /** Whether the attempt has acquired the actor's lock and a concurrency permit. */
@@ -57,9 +66,9 @@ export class Attempt {
   /** Whether it is recording its failure, which only the end of the shard's role interrupts. */
   isFailing = false
   turn: ShardTurn | undefined
-  /** The `currentChild` of a call that waits in the mailbox. */
-  callingChild: string | undefined
   readonly #environment: Environment
+  #stalled: PromiseWithResolvers<true> | undefined
+  #runId: string | undefined
   #identity: string | undefined
   #permits: Permits | undefined
   /** Set while the attempt waits to start and can still fail with `actors.busy`. */
@@ -69,7 +78,7 @@ export class Attempt {
   #mayHaveCreated = false
   /** Whether its method failed after a nested call or a wait. The error may then be another actor's refusal. */
   #hasReachedOut = false
-  /** Resolves once the steps that the cancellation of an exclusive run has aborted have settled or timed out. */
+  /** Resolves once the steps that the cancellation of its run has aborted have settled or timed out. */
   #abortedSteps: Promise<unknown> | undefined
   #aborted: { readonly reason: unknown } | undefined
   /** Rejects the promise that the attempt is currently waiting for. */
@@ -78,6 +87,7 @@ export class Attempt {
   constructor(activation: Activation, job: Job) {
     this.activation = activation
     this.job = job
+    this.arrival = activation.arrivals++
     this.#environment = activation.environment
     this.isShared = isSharedJob(this.#environment.registry.find(activation.address.type), job)
   }
@@ -90,7 +100,25 @@ export class Attempt {
 
   /** Names the job's output, and the stored run that the job is or may become. */
   get runId(): string {
-    return this.job.run?.id ?? this.job.streamId ?? digest(`${this.identity} ${this.job.guard?.fingerprint}`)
+    this.#runId ??= this.job.run?.id ?? this.job.streamId ?? digest(`${this.identity} ${this.job.guard?.fingerprint}`)
+    return this.#runId
+  }
+
+  get stalled(): Promise<true> {
+    this.#stalled ??= Promise.withResolvers()
+    if (this.isStalled) this.#stalled.resolve(true)
+    return this.#stalled.promise
+  }
+
+  stall(): void {
+    this.isStalled = true
+    this.#stalled?.resolve(true)
+  }
+
+  /** Marks its message or reminder as running, which also stores its draws. */
+  markNow(): void {
+    this.#isMarked = false
+    this.#setMark(this.job.mark!, true)
   }
 
   get isAborted(): boolean {
@@ -146,12 +174,8 @@ export class Attempt {
     const actor = activation.label
     if (turn !== undefined) {
       const { timeoutMs } = turn
-      turn.stored?.stays?.check()
       if (turn.stored?.holdsSteps && activation.mailbox.waiters.length === 0) turn.ring(true)
       const runningMs = turn.runningMs(nowMs)
-      // The step may be waiting for its parent through a client or HTTP, where its call looks like anyone else's.
-      if (turn.stored?.isChild && runningMs >= stayMsForStep(Math.min(...turn.stored.stepTimeouts)))
-        this.#environment.runs.onWaiting(activation.address, this.runId)
       if (runningMs >= timeoutMs)
         this.#interrupt?.(actorErrors.deadline_exceeded({ actor, method: turn.method, timeoutMs }))
       else if (runningMs >= markAfterMs && job.mark !== undefined) {
@@ -174,8 +198,7 @@ export class Attempt {
    * permit while it waits for another actor or for its own actor's lock.
    */
   retakePermit(): Promise<void> | undefined {
-    if (this.#permits === undefined || this.turn?.callees.length || this.turn?.isStaying || this.#permits.tryTake(this))
-      return undefined
+    if (this.#permits === undefined || this.turn?.callees.length || this.#permits.tryTake(this)) return undefined
     return this.#permits.wait(this, 0)
   }
 
@@ -223,6 +246,8 @@ export class Attempt {
       if (job.access === 'subscribe' && (yield* this.#runBesideOthers())) return ''
       const shared = this.isShared ? yield* this.#runShared() : undefined
       if (shared !== undefined) return shared
+      const passed = job.overtakes || activation.hold?.keepsOut(this) ? yield* this.#passOrWait() : undefined
+      if (passed !== undefined) return passed
       if (!mailbox.tryLock(this)) {
         // Waiting for the disk here would let later jobs overtake this one. The check is repeated under the lock.
         const { done, value: recorded } = this.#findOutcome().next()
@@ -234,14 +259,20 @@ export class Attempt {
         yield* this.#checkPredecessor()
       }
       let recorded = job.guard && (yield* this.#findOutcome())
-      if (!recorded && !this.place && isExclusiveJob(activation, job) && (yield* this.#takePlace())) {
+      if (activation.hold === undefined) yield* attempts(() => activation.loadHold())
+      while (recorded === undefined) {
+        if (activation.hold!.keepsOut(this)) {
+          const result = yield* this.#passOrWait()
+          if (result !== undefined) return result
+        } else if (this.place || !isExclusiveJob(activation, job) || !(yield* this.#takePlace())) break
         yield* this.#checkPredecessor()
         recorded = yield* this.#findOutcome()
       }
+      activation.hold!.leave(this)
       if (recorded !== undefined) return resultOf(recorded)
       if (job.run?.parent !== undefined) yield askParent(this, job.run.parent)
       if (job.kind === 'delete') return yield* attempts(() => writeDeletion(this, job.guard))
-      if (job.kind === 'hook' && job.method === 'onDeactivate') return yield* this.#deactivate()
+      if (job.kind === 'hook' && job.method === 'onDeactivate') return yield* deactivate(this)
       yield* this.#admit()
       return yield* this.#run()
     } catch (error) {
@@ -250,6 +281,7 @@ export class Attempt {
       return yield* this.#fail(error)
     } finally {
       this.releasePermit()
+      activation.hold?.leave(this)
       this.place?.queue.leave(this.place, isPostponed && !this.hasStarted)
       mailbox.leave(this)
     }
@@ -259,6 +291,61 @@ export class Attempt {
   *#checkPredecessor(): Steps {
     const { predecessor } = this.job
     if (predecessor) yield* attempts(() => this.#environment.order.assertKnown(this.activation.address, predecessor))
+  }
+
+  /** For a job that a run keeps out. Returns its result if it has passed that run, and otherwise ends with the lock. */
+  *#passOrWait(): Steps<string | undefined> {
+    const { activation, job } = this
+    const { mailbox, hold, address } = activation
+    const isNew = job.overtakes || hold!.enter(this)
+    const recorded = job.guard && (yield* this.#findOutcome())
+    if (recorded !== undefined) return resultOf(recorded)
+    if (isNew && !job.run && this.#environment.registry.find(address.type)?.isSynchronous(job.method)) {
+      // Outside its steps, a run may have told others of changes that it has yet to commit, so a read waits for that commit.
+      const isEarly = !job.mark && !job.overtakes && mailbox.holder?.turn?.stored?.steps.size === 0
+      const result = yield* this.#runTrial(job.mark || job.overtakes || isEarly ? 'signal' : 'call')
+      if (result !== undefined) return result
+      if (isEarly && !this.mayPass) {
+        hold!.leave(this)
+        if (!mailbox.tryLock(this)) yield this.#enqueue()
+        return undefined
+      }
+    }
+    if (job.overtakes && !this.mayPass) return ''
+    if (this.mayPass) hold?.leave(this)
+    const held = hold?.wait(this)
+    // A message, reminder or run waits for as long as the holder takes.
+    this.#waitingSinceMs = job.mark ? undefined : (this.#waitingSinceMs ?? this.#environment.shard.clock.monotonic())
+    if (held !== undefined) {
+      mailbox.leave(this)
+      yield held
+    }
+    if (!mailbox.tryLock(this)) yield held !== undefined ? mailbox.wait(this, false) : this.#enqueue()
+    return undefined
+  }
+
+  /** Returns undefined if the trial is discarded. See runner/shared.ts. */
+  *#runTrial(trial: TurnStart['trial']): Steps<string | undefined> {
+    this.trial = trial
+    try {
+      const result = yield* this.#runShared()
+      if (result !== undefined) return result
+      yield* this.#admit()
+      return yield* this.#run()
+    } catch (error) {
+      if (!this.#discards(error)) throw error
+      this.mayPass = Object(error).details.signals === true
+      this.hasStarted = false
+      return undefined
+    } finally {
+      this.trial = undefined
+    }
+  }
+
+  /** The failure of a trial that had to signal does not count either, since the method may succeed in its turn. */
+  #discards(error: unknown): boolean {
+    if (!this.trial || this.isAborted || !this.hasStarted) return false
+    return hasCode(error, 'actors.read_only') || (isFailure(error) && this.trial === 'signal')
   }
 
   /** Ends with the lock, once no other exclusive method holds the actor. Returns whether other jobs may have run meanwhile. */
@@ -280,7 +367,7 @@ export class Attempt {
   *#runShared(): Steps<string | undefined> {
     const { activation, job } = this
     for (let restarts = 0; activation.mailbox.holder !== this; ) {
-      const instance = activation.sharedInstance(job)
+      const instance = activation.sharedInstance(this)
       if (instance === undefined) {
         if (!activation.mailbox.tryLock(this)) yield this.#enqueue()
         continue
@@ -290,7 +377,7 @@ export class Attempt {
       if (recorded !== undefined) return resultOf(recorded)
       yield* this.#admit()
       try {
-        return yield* this.#runTurn(instance, job)
+        return yield* this.runTurn(instance, job)
       } catch (error) {
         if (!(error instanceof TurnLost)) throw error
         if (restarts++ === restartsMax) throw this.#interrupted('other actors kept ending its process')
@@ -311,7 +398,7 @@ export class Attempt {
     const { instance, isActive } = this.activation
     if (!isActive || instance?.status !== 'current') return false
     try {
-      yield* this.#runTurn(instance, this.job)
+      yield* this.runTurn(instance, this.job)
       return true
     } catch (error) {
       if (error instanceof TurnLost) return false
@@ -324,10 +411,7 @@ export class Attempt {
     assertNoCycle(activation, job)
     if (!activation.mailbox.holder?.waitsOnlyForDisk) assertRoom(activation, job, activation.mailbox.waiters.length)
     this.#waitingSinceMs = this.#environment.shard.clock.monotonic()
-    this.callingChild = currentChild.getStore()
-    const locked = activation.mailbox.wait(this, false)
-    activation.mailbox.holder?.turn?.stored?.stays?.check()
-    return locked
+    return activation.mailbox.wait(this, false)
   }
 
   *#admit(): Steps {
@@ -336,7 +420,7 @@ export class Attempt {
     const type = hostedTypeOf(activation, job)
     if (mark && !this.#isMarked && (yield* attempts(() => mark.isMarked())))
       throw this.#interrupted('its node stopped or lost the shard')
-    if (!this.isShared) this.#permits = activation.owner.permitsOf(type)
+    if (!this.isShared && !this.trial) this.#permits = activation.owner.permitsOf(type)
     if (this.#permits?.tryTake(this) === false) yield* this.#awaitPermit(this.#permits)
     if (job.predecessor !== undefined) {
       this.hasCopies ||= this.waitedMs(this.#environment.shard.clock.monotonic()) >= backlogMs
@@ -379,7 +463,7 @@ export class Attempt {
     for (let restarts = 0; ; restarts++) {
       try {
         const { instance, isActive } = activation
-        const current = isActive && instance?.status === 'current' ? instance : yield* this.#chooseInstance()
+        const current = isActive && instance?.status === 'current' ? instance : yield* chooseInstance(this)
         // Check again after an activation or a restart: a hook, or a call that ran meanwhile, may have cancelled the
         // reminder that this job fires.
         const recorded =
@@ -388,7 +472,7 @@ export class Attempt {
         if (job.kind === 'method') hostedTypeOf(activation, job)
         else if (!current.type.hasHook(job.method as HookName))
           return yield* attempts(() => writeOutcome(this, job, undefined, noChanges))
-        return yield* this.#runTurn(current, job)
+        return yield* this.runTurn(current, job)
       } catch (error) {
         if (!(error instanceof TurnLost)) throw error
         if (restarts === restartsMax) throw this.#interrupted('other actors kept ending its process')
@@ -401,68 +485,11 @@ export class Attempt {
     }
   }
 
-  /**
-   * Activates the actor in the current module. A new version of the state would fail the calls that still wait in the
-   * old module. So the old module also takes the jobs that arrive during the calls from before the reload, which may be
-   * waiting for them. Later jobs wait until all of these have ended.
-   */
-  *#chooseInstance(): Steps<Instance> {
-    const { activation, job } = this
-    const { instance, isActive, turns, mailbox, address } = activation
-    const { version } = this.#environment.registry.get(address.type)
-    if (turns.every(({ type }) => type.version === version)) return yield* this.#activate()
-    const canRun = isActive && instance?.status === 'outdated' && instance.type.version !== version
-    const hasMethod = job.kind !== 'method' || instance?.type.hasMethod(job.method)
-    if (canRun && hasMethod && turns.some(({ wasCurrent }) => wasCurrent)) return instance
-    this.releasePermit()
-    yield mailbox.pause(this)
-    yield this.retakePermit() ?? Promise.resolve()
-    return yield* this.#activate()
-  }
-
-  *#activate(): Steps<Instance> {
-    const { activation } = this
-    const { shard } = this.#environment
-    // Run the old instance's `onDeactivate`, unless suspended reentrant calls may still be using its `ctx.memory`.
-    if (activation.isActive && activation.turns.length === 0) {
-      try {
-        yield* this.#deactivate()
-      } catch (error) {
-        if (this.#aborted !== undefined) throw error
-        shard.reportError(error)
-        resume(this.#environment)
-      }
-    }
-    const instance = activation.open()
-    if (instance.type.hasHook('onActivate')) yield* this.#runTurn(instance, this.#hook('onActivate'))
-    activation.onActivated()
-    return instance
-  }
-
-  *#deactivate(): Steps<string> {
-    const { activation } = this
-    const { instance } = activation
-    try {
-      const isReachable = instance?.status === 'current' || instance?.status === 'outdated'
-      if (!isReachable || !instance.type.hasHook('onDeactivate')) return ''
-      return yield* this.#runTurn(instance, this.#hook('onDeactivate'))
-    } catch (error) {
-      if (error instanceof TurnLost) return ''
-      throw error
-    } finally {
-      activation.close()
-    }
-  }
-
   #interrupted(reason: string): Error {
     return actorErrors.interrupted({ actor: this.activation.label, method: this.job.method, reason })
   }
 
-  #hook(method: HookName): Job {
-    return { kind: 'hook', method, args: '[]', origin: this.job.origin }
-  }
-
-  *#runTurn(instance: Instance, job: Job): Steps<string> {
+  *runTurn(instance: Instance, job: Job): Steps<string> {
     const { activation } = this
     if (activation.mayHaveOldKeys) yield* activation.eraseOldKeys()
     let turn = new ShardTurn(this, instance.type, job)
@@ -484,17 +511,16 @@ export class Attempt {
         yield turn.pinRevision()
         if (activation.instance !== instance) throw new TurnLost({ mayHaveRun: false })
       }
-      const isTraced = turn.stored?.isChild && !this.#environment.registry.isIsolated
-      const started =
-        rested?.wake(this) ??
-        (isTraced ? currentChild.run(activation.label, () => turn.run(instance, stored)) : turn.run(instance, stored))
+      const started = rested?.wake(this) ?? turn.run(instance, stored)
       const outcome = 'finished' in started ? yield* this.#awaitTurn(started.finished) : started
       turn.end()
       this.turn = undefined
       return job.access === 'subscribe' ? '' : yield* attempts(() => writeOutcome(this, job, turn, outcome))
     } catch (error) {
-      if (job.run?.isExclusive && hasCode(error, 'actors.run_cancelled')) this.#abortedSteps = turn.watchSteps()
+      if (job.run && (job.run.isExclusive || !turn.isReentrant) && hasCode(error, 'actors.run_cancelled'))
+        this.#abortedSteps = turn.watchSteps()
       turn.end(error)
+      if (this.#discards(error)) throw error
       this.#hasReachedOut ||= turn.hasCalled || turn.wasSuspended
       // A call without an idempotency key must take effect at most once. Its nested calls may have committed, so it
       // cannot be restarted.
@@ -531,7 +557,7 @@ export class Attempt {
     const { guard, mark } = this.job
     resume(this.#environment)
     if (!this.#hasReachedOut && isRefusal(this.activation, this.job, error)) {
-      if (this.#mayHaveCreated) yield* this.#undoCreation()
+      if (this.#mayHaveCreated) yield* undoCreation(this)
       if (guard !== undefined) this.#environment.order.onUnrecorded(guard.identity)
       throw error
     }
@@ -556,17 +582,6 @@ export class Attempt {
     })
     if (recorded === undefined) throw error
     return resultOf(recorded)
-  }
-
-  /** Deletes what `onActivate` has stored for a caller who was then refused. No other job has seen it. */
-  *#undoCreation(): Steps {
-    const { records } = this.#environment
-    const { address } = this.activation
-    const isNew = (): boolean =>
-      records.has('states', address.prefix) && records.count('deadLetters', address.range()) === 0
-    if (!(yield* attempts(isNew))) return
-    yield* this.#deactivate()
-    yield* attempts(() => writeDeletion(this, undefined))
   }
 
   #setMark(mark: AttemptMark, isMarked: boolean): void {

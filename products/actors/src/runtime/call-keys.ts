@@ -6,7 +6,7 @@
 
 import { actorLimits } from '../api/limits.ts'
 import { digest } from '../digest.ts'
-import type { NestedCall } from '../journal-types.ts'
+import type { Checkpoint, NestedCall } from '../journal-types.ts'
 import { type ActorName, type Idempotency, labelOf } from '../protocol.ts'
 import type { Activation } from './activation.ts'
 import type { Job } from './job.ts'
@@ -15,6 +15,8 @@ import type { ShardTurn } from './turn.ts'
 export class CallKeys {
   readonly #activation: Activation
   readonly #turn: ShardTurn
+  /** The keys of the calls that the method has made before it was a run, by their signals. */
+  readonly #plainKeys = new Map<string | undefined, string>()
   /** How many times each distinct nested call has been made, so that identical calls get different keys. */
   #counts: Map<string, number> | undefined
   /** The nested calls whose replies are kept for long, until the turn has committed. */
@@ -25,26 +27,47 @@ export class CallKeys {
     this.#turn = turn
   }
 
-  idempotencyOf(job: Job, { target, method, args, place, count: given, ordinal }: NestedCall): Idempotency | undefined {
+  idempotencyOf(job: Job, call: NestedCall): Idempotency | undefined {
+    const idempotency = this.#derive(job, call)
+    if (job.run === undefined && idempotency !== undefined) this.#plainKeys.set(call.signal, idempotency.key)
+    return idempotency
+  }
+
+  /** Adds their keys to the calls that a new run has to make again, so that it finds its children. */
+  withPlainKeys(checkpoint: Checkpoint): Checkpoint {
+    const observations = checkpoint.observations.map((one) =>
+      one.kind === 'call' && one.message
+        ? { ...one, message: { ...one.message, key: this.#plainKeys.get(one.message.signal) } }
+        : one,
+    )
+    return { ...checkpoint, observations }
+  }
+
+  #derive(
+    job: Job,
+    { target, method, args, place, count: given, ordinal, key: known, signal }: NestedCall,
+  ): Idempotency | undefined {
     const { shard, uniqueKey } = this.#activation.environment
     const { type, stored } = this.#turn
     const { guard, mark } = job
     const retainMs = mark !== undefined ? type.retriedMs(job.method) : (guard?.retainMs ?? actorLimits.nestedReceiptMs)
     // A job without a guard is never rerun after a nested call. Only a cluster's router can then repeat the nested
-    // call, so a standalone store (epoch 0) needs no key.
-    if (guard === undefined) return shard.epoch === 0 ? undefined : { key: uniqueKey(), retainMs, isAutomatic: true }
+    // call, so a standalone store (epoch 0) needs a key only to find a child again.
+    if (guard === undefined && shard.epoch > 0) return { key: uniqueKey(), retainMs, isAutomatic: true }
+    if (guard === undefined)
+      return signal === undefined ? undefined : { key: uniqueKey(), retainMs, isOnlyForRun: true }
     const call = `${labelOf(target)} ${method} ${args}`
     const name = digest(place === undefined ? call : `${place} ${call}`)
     this.#counts ??= new Map()
     const count = given ?? (this.#counts.get(name) ?? 0) + 1
     this.#counts.set(name, count)
-    const key = this.#keyOf(guard.identity, name, count)
+    const key = known ?? this.#keyOf(guard.identity, name, count)
     if (guard.formerIdentity) return { key, retainMs, formerKey: this.#keyOf(guard.formerIdentity, name, count) }
     if (place === undefined) return { key, retainMs }
     job.run?.lastCalls.onCall(place, digest(key))
     const { repeats, calledAs } = stored?.header ?? {}
     const round = repeats?.calls.includes(digest(key)) ? repeats.round : undefined
-    if (calledAs === undefined || ordinal === undefined) return { key, retainMs, round }
+    if (known !== undefined || calledAs === undefined || ordinal === undefined) return { key, retainMs, round }
     return { key, retainMs, round, formerKey: this.#keyOf(calledAs, digest(call), ordinal) }
   }
 

@@ -5,8 +5,10 @@ import { actorLimits } from '../api/limits.ts'
 import type { NestedCall } from '../journal-types.ts'
 import type { Origin } from '../protocol.ts'
 import type { Attempt } from './attempt.ts'
-import { limitShare } from './child-stays.ts'
+import { tokenOf } from './exclusive-queue.ts'
 import type { Job } from './job.ts'
+import { limitShare } from './queued-children.ts'
+import { isRefusing } from './run-states.ts'
 import type { ShardTurn } from './turn.ts'
 
 const { callDepthMax } = actorLimits
@@ -21,17 +23,18 @@ export function originOf(attempt: Attempt, turn: ShardTurn, job: Job, { signal }
   if (depth === callDepthMax) {
     throw actorErrors.too_large({ what: 'the chain of nested calls', max: depth, unit: 'calls' })
   }
-  const holders = place === undefined ? callers : [...(callers ?? []), place.queue.tokenOf(place)].slice(-callDepthMax)
+  const holders = [...(callers ?? []), tokenOf(activation.address, attempt.runId)].slice(-callDepthMax)
   const origin = {
     chain: turn.isReentrant ? chain : [...chain, { type, id }],
     depth: depth + 1,
-    ...(holders && { holders }),
+    holders,
   }
   if (signal === undefined) return origin
-  const parent = { type, id, run: attempt.runId, signal }
-  if (stored?.rules.staysCancelled && stored.phase !== 'active') return { ...origin, parent, isCancelled: true }
-  if (!turn.type.manifest.queueCalls) return { ...origin, parent }
+  const holds = place === undefined && !turn.isReentrant
+  const parent = { type, id, run: attempt.runId, signal, ...(holds && { holds }) }
+  if (stored === undefined) return { ...origin, parent }
+  if (isRefusing(stored.header, stored.phase)) return { ...origin, parent, isCancelled: true }
   const leftMs = turn.timeoutMs - turn.runningMs(clock.monotonic())
   const queueMs = Math.max(1, Math.floor(limitShare * leftMs))
-  return { ...origin, parent, queueMs, parentSequence: stored?.header.sequence }
+  return { ...origin, parent, queueMs, parentSequence: stored.header.sequence }
 }

@@ -1,5 +1,5 @@
 /**
- * With `alwaysCompensate`, a run goes on if it is cancelled before its first entry, or after it has failed. It may have only nested calls
+ * A run goes on if it is cancelled before its first entry, or after it has failed. It may have only nested calls
  * ahead of it. The calls that it has already sent get their replies, since they may have taken effect. Its next call then tells it of
  * the cancellation, as an entry would.
  *

@@ -23,7 +23,6 @@ import type { Activations } from './activations.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
 import { newestSequence } from './events.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
-import { mayBeOneCaller, warnOfRecheck } from './login-guesses.ts'
 import { newWaiters } from './waiters.ts'
 
 /** A lease is long enough for a failover, and for a client to move from an unresponsive node to another. */
@@ -49,8 +48,6 @@ interface Lease {
   expiresAtMs: number
   /** The subscription that currently uses the connection. It is unknown after a leader change. */
   holder?: string
-  /** Its caller, if `authenticate` has invented that. It too is unknown after a leader change. */
-  guest?: string | undefined
   /** The actor has ended the connection, so it cannot be renewed or taken over. */
   isDismissed?: boolean
   /** Set while `onDisconnect` waits or runs. */
@@ -81,10 +78,6 @@ export class Connections {
   has(actor: ActorName, id: string): boolean {
     const lease = this.#leases.get(nameOf(actor, id))
     return lease !== undefined && lease.ending === undefined && !lease.isDismissed
-  }
-
-  guestOf(actor: ActorName, id: string): string | undefined {
-    return this.#leases.get(nameOf(actor, id))?.guest
   }
 
   dismiss(actor: ActorName, id: string): void {
@@ -118,11 +111,8 @@ export class Connections {
   async assertCaller(actor: ActorName, id: string, caller = ''): Promise<void> {
     const { shard, records, registry } = this.#environment
     const type = registry.get(actor.type)
-    if (type.rules.logins === 'once') return
     const stored = await loadAndRun(shard, () => records.get('connections', new ActorAddress(actor).key(id)))
     if (stored === undefined || type.identify(stored.text) === type.identify(caller)) return
-    if (mayBeOneCaller(type, stored.text, caller)) return
-    warnOfRecheck(type, 'actors.not_connected', 'gave an open stream another caller')
     this.dismiss(actor, id)
     throw actorErrors.not_connected({ actor: labelOf(actor) })
   }
@@ -130,10 +120,9 @@ export class Connections {
   /**
    * Creates the connection and runs `onConnect`, or takes over an existing connection. Rejects if `onConnect` fails.
    */
-  async connect(request: ConnectionRequest, caller: string | undefined, isGuest = false): Promise<ConnectReply> {
+  async connect(request: ConnectionRequest, caller: string | undefined): Promise<ConnectReply> {
     const { records } = this.#environment
     let start: ConnectReply
-    let isCreated = false
     const { connection: id, holder, after } = request
     const address = new ActorAddress(request)
     const lease = this.#leases.get(nameOf(address, id))
@@ -153,18 +142,13 @@ export class Connections {
       if (counted !== undefined) await counted
       resume(this.#environment)
       const guard = creation(records, address.key(id), `connect ${id} ${holder}`, caller, () => {
-        isCreated = true
         if (after === undefined) return
         const missed = { gt: address.key('', after), lt: address.range().lt, limit: missedEventsMax }
         if (records.keys(keyspaces.events, missed).length === missedEventsMax) start = newestSequence(records, address)
       })
       await this.#activations.submit(address, () => ({ ...hookJob('onConnect', id, caller, guard), access: 'connect' }))
     }
-    const granted = this.#grant(address, id)
-    granted.holder = holder
-    // A user who has logged out may take over the old connection as a guest, and must not keep it.
-    if (!isGuest) granted.guest = undefined
-    else if (isCreated) granted.guest = caller
+    this.#grant(address, id).holder = holder
     return start
   }
 

@@ -135,8 +135,7 @@ function addEvents(
   const { records, eventSequenceMin } = environment
   const events = numbered(batch, environment, address, emitted)
   if (events.length === 0) return
-  // The events of several stays commit together, and must reach the subscribers as they would have after each child.
-  if (events.length > effectsMax) eventsMax = Math.max(eventsMax, events.length)
+  batch.lastEvent = events.at(-1)!.sequence
   const oldestKept = Math.max(0, events[0].sequence + events.length - eventsMax)
   for (const { sequence, header, data } of events) {
     if (sequence >= oldestKept) batch.put('events', address.key('', sequence), header, data)

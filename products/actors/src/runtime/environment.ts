@@ -80,7 +80,11 @@ export function sendCall(
   const repeatedRequest = idempotency?.isAutomatic
     ? { ...request, idempotency: { ...idempotency, isAutomatic: false } }
     : request
-  return callActor(router, request, { ...options, idempotent: idempotency !== undefined, repeatedRequest })
+  return callActor(router, request, {
+    ...options,
+    idempotent: idempotency !== undefined && !idempotency.isOnlyForRun,
+    repeatedRequest,
+  })
 }
 
 /** Call this before using the store after an `await`. Throws if this node is no longer the shard's leader. */

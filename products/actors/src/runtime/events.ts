@@ -102,15 +102,14 @@ export class EventPolls {
     const time = this.#environment.owner.now()
     const type = this.#environment.registry.find(request.type)
     const isGuarded = type?.hasHook('authorize') === true
-    const keepsCallers = type?.rules.logins === 'once'
-    if (request.mark === undefined) return { after, events, time, isGuarded, keepsCallers }
+    if (request.mark === undefined) return { after, events, time, isGuarded }
     const label = labelOf(request)
     let eventsBefore = 0
     const output = this.#output.after(label, request.mark).map(({ afterEvent, ...chunk }) => {
       while (events[eventsBefore]?.sequence <= afterEvent) eventsBefore++
       return { ...chunk, eventsBefore }
     })
-    return { after, events, time, isGuarded, keepsCallers, output, mark: this.#output.newestMark(label) }
+    return { after, events, time, isGuarded, output, mark: this.#output.newestMark(label) }
   }
 
   #readOutput(request: OutputRequest): OutputReply {

@@ -57,6 +57,8 @@ export interface Place {
   /** Only `handOver` changes these two. `run` is the id of its stored run. */
   key: string
   run?: string
+  /** Names its method in `Origin.holders`. */
+  readonly token: string
   state: PlaceState
 }
 
@@ -64,6 +66,11 @@ const noState: PlaceState = { turn: 'gone', use: 'stored' }
 
 export function isExclusiveRun({ registry }: Environment, { type }: ActorName, run: Run): boolean {
   return run.isExclusive ?? registry.find(type)?.isExclusive(run.method) ?? false
+}
+
+/** Names a method in `Origin.holders`, by the id that it has or would have as a run. */
+export function tokenOf(actor: ActorName, run: string): string {
+  return `${labelOf(actor)}\0${run}`
 }
 
 export function runIdentity({ sequence }: Run): string {
@@ -117,7 +124,15 @@ export class ExclusiveQueue {
     if (isRemoved || header.failure !== undefined || !isExclusiveRun(this.#queues.environment, this.address, header)) {
       if (known !== undefined) this.#setTurn(known, 'gone')
     } else if (known === undefined) {
-      const place = { queue: this, key, method: header.method, callers: header.holders, run, state: noState }
+      const place = {
+        queue: this,
+        key,
+        method: header.method,
+        callers: header.holders,
+        run,
+        token: tokenOf(this.address, run),
+        state: noState,
+      }
       this.#setTurn(place, header.queuedAs === undefined ? 'holding' : 'queued')
     }
   }
@@ -130,7 +145,14 @@ export class ExclusiveQueue {
     if (place === undefined) {
       if (run !== undefined) return undefined
       if (this.#holders.size > 0) this.#assertMayWait(attempt)
-      place = { queue: this, key, method, callers: origin?.holders, state: noState }
+      place = {
+        queue: this,
+        key,
+        method,
+        callers: origin?.holders,
+        token: tokenOf(this.address, attempt.runId),
+        state: noState,
+      }
       this.#setTurn(place, 'queued')
     }
     this.#move(place, { turn: place.state.turn, use: 'entered', attempt })
@@ -144,10 +166,8 @@ export class ExclusiveQueue {
     assert(state.use === 'entered', 'one attempt waits for a place')
     const { turn, attempt } = state
     if (turn !== 'queued') return undefined
-    if (attempt.job.mark !== undefined && this.#queues.backgroundWaiters >= backgroundWaitersMax) {
-      throw actorErrors.overloaded({ max: backgroundWaitersMax, what: 'messages, reminders and runs in a queue' })
-    }
-    if (attempt.activation.owner.isDraining) throw this.#refusalAtStop(attempt)
+    this.#queues.assertMayWait(attempt)
+    attempt.stall()
     return new Promise((wake) => this.#move(place, { turn, use: 'waiting', attempt, wake }))
   }
 
@@ -171,15 +191,13 @@ export class ExclusiveQueue {
     else this.#move(place, { turn: place.state.turn, use: 'kept', expiry: clock.after(keptMs, release) })
   }
 
-  /** A holder may not end before its shard stops, so the waiting jobs are left to the next leader. */
   stop(): void {
-    for (const attempt of this.waiters) attempt.abort(this.#refusalAtStop(attempt))
     for (const { state } of this.#jobs) if (state.use === 'kept') state.expiry.cancel()
   }
 
   /** The tokens of the holders, apart from this place. */
   holdersBeside(own: Place | undefined): string[] {
-    return [...this.#holders].filter((place) => place !== own).map((place) => this.tokenOf(place))
+    return [...this.#holders].filter((place) => place !== own).map(({ token }) => token)
   }
 
   /** The tokens of the exclusive methods that wait, through a queued call or child, for the holder with this token. */
@@ -188,14 +206,9 @@ export class ExclusiveQueue {
     return [...new Set([...this.#queued].flatMap(({ callers = [] }) => callers))]
   }
 
-  /** Names a place in `Origin.holders`. */
-  tokenOf({ key }: Place): string {
-    return `${labelOf(this.address)}\0${key}`
-  }
-
   #assertMayWait({ activation, job }: Attempt): void {
     for (const holder of job.origin?.holders ? this.#holders.values() : []) {
-      if (!job.origin?.holders?.includes(this.tokenOf(holder))) continue
+      if (!job.origin?.holders?.includes(holder.token)) continue
       const cycle = `${job.method} of ${activation.label} would wait for its own caller, ${holder.method}`
       const message = `deadlock: ${cycle}; use ctx.send, or take one of these methods out of exclusive`
       throw Object.assign(actorErrors.deadlock({ cycle }), { message })
@@ -204,17 +217,9 @@ export class ExclusiveQueue {
     assertRoom(activation, job, this.#jobs.size - Number(this.#jobs.has(first)))
   }
 
-  /** A calling method must not see the refusal, and is left to the next leader too after an unknown outcome. */
-  #refusalAtStop({ job }: Attempt): Error {
-    if (job.origin === undefined) return routingErrors.unavailable({ shard: this.#queues.environment.shard.id })
-    return routingErrors.outcome_unknown({ reason: 'its shard stopped while the call waited for an exclusive method' })
-  }
-
   #count(attempt: Attempt, sign: number): void {
-    const { activation, job } = attempt
     setMember(this.waiters, attempt, sign > 0)
-    countWaiter(activation.owner.totals, job, sign)
-    if (job.mark !== undefined) this.#queues.backgroundWaiters += sign
+    this.#queues.count(attempt, sign)
   }
 
   #setTurn(place: Place, turn: PlaceState['turn']): void {
@@ -251,8 +256,10 @@ function setMember<Member>(set: Set<Member>, member: Member, isMember: boolean):
 /** The queues of a shard that have jobs, and the most recently used of the others. */
 export class ExclusiveQueues {
   readonly environment: Environment
-  backgroundWaiters = 0
   isStopped = false
+  /** The attempts that wait in one of the queues, or for a `Hold`. */
+  readonly waiters = new Set<Attempt>()
+  #backgroundWaiters = 0
   readonly #busy = new Map<string, ExclusiveQueue>()
   readonly #cached = new Map<string, ExclusiveQueue>()
 
@@ -262,7 +269,22 @@ export class ExclusiveQueues {
 
   /** The labels of the actors at which a caller waits for a place. */
   get callees(): string[] {
-    return [...this.#busy].flatMap(([label, { waiters }]) => ([...waiters].some(({ job }) => !job.mark) ? label : []))
+    return [...this.waiters].flatMap(({ job, activation }) => (job.mark ? [] : activation.label))
+  }
+
+  assertMayWait(attempt: Attempt): void {
+    if (attempt.job.mark !== undefined && this.#backgroundWaiters >= backgroundWaitersMax) {
+      throw actorErrors.overloaded({ max: backgroundWaitersMax, what: 'messages, reminders and runs in a queue' })
+    }
+    if (attempt.activation.owner.isDraining) throw this.#refusalAtStop(attempt)
+  }
+
+  count(attempt: Attempt, sign: number): void {
+    const { activation, job } = attempt
+    setMember(this.waiters, attempt, sign > 0)
+    activation.queuedCount += sign
+    countWaiter(activation.owner.totals, job, sign)
+    if (job.mark !== undefined) this.#backgroundWaiters += sign
   }
 
   /** Returns the queue only if it is in memory. */
@@ -301,8 +323,16 @@ export class ExclusiveQueues {
     if (this.#cached.size > cachedQueuesMax) this.#cached.delete(this.#cached.keys().next().value!)
   }
 
+  /** A holder may not end before its shard stops, so the waiting jobs are left to the next leader. */
   stop(): void {
     this.isStopped = true
+    for (const attempt of this.waiters) attempt.abort(this.#refusalAtStop(attempt))
     for (const queue of this.#busy.values()) queue.stop()
+  }
+
+  /** A calling method must not see the refusal, and is left to the next leader too after an unknown outcome. */
+  #refusalAtStop({ job }: Attempt): Error {
+    if (job.origin === undefined) return routingErrors.unavailable({ shard: this.environment.shard.id })
+    return routingErrors.outcome_unknown({ reason: 'its shard stopped while the call waited for its turn' })
   }
 }

@@ -6,13 +6,10 @@
  */
 
 import { day } from '@orbitkv/base'
-import type { ActorName } from '../protocol.ts'
-import { ActorAddress, peerSuffix } from '../storage/keys.ts'
 import type { StoredRun } from './stored-run.ts'
 
 /** A deploy that changes the lists of methods wakes no queued run. */
 const recheckMs = day
-const scannedMessagesMax = 100
 
 /** Returns false if no other run is ahead of this queued one. */
 export function sleepInQueue(run: StoredRun): boolean {
@@ -40,17 +37,4 @@ export function wakeNextInQueue(run: StoredRun): void {
     else if (!next.header.isExclusive) next.update({ isExclusive: true })
     return
   }
-}
-
-/**
- * The sender of the message that tells a parent of its child's end. An earlier message for an exclusive method may be waiting for that
- * very parent, so the news then takes a channel of its own. No type has this name, and the same id keeps it on the child's shard.
- */
-export function senderOfChildEnd({ environment, address }: StoredRun, parent: ActorName): ActorAddress {
-  const type = environment.registry.find(parent.type)
-  if (type?.manifest.exclusive === undefined) return address
-  const range = { ...address.range(peerSuffix(parent)), limit: scannedMessagesMax }
-  const methods = Array.from(environment.records.range('outbox', range), ({ header }) => header.method)
-  const mayWait = methods.length === scannedMessagesMax || methods.some((method) => type.isExclusive(method))
-  return mayWait ? new ActorAddress({ type: `${address.type}()`, id: address.id }) : address
 }

@@ -18,11 +18,11 @@ export function isExclusiveJob({ environment, address }: Activation, { kind, met
 }
 
 /**
- * A run that began before its method was listed goes on as a run. A client's calls wait for its connection, so in a type with shared
- * methods, the start of a connection is shared too unless it has a hook.
+ * A run that began before its method was listed goes on as a run. A client's calls wait for its connection, so the start of a
+ * connection is shared too unless it has a hook.
  */
 export function isSharedJob(type: HostedType | undefined, { kind, method, run }: Job): boolean {
-  if (type?.manifest.shared === undefined) return false
+  if (type === undefined) return false
   if (kind === 'method') return run === undefined && type.isShared(method)
   return method === 'onConnect' && !type.hasHook(method)
 }

@@ -1,7 +1,7 @@
 /** A unit of work for an actor: a call, a message, a reminder, a hook or its deletion. */
 
 import type { OrbitError } from '@orbitkv/base'
-import type { Access } from '../code.ts'
+import type { Access, Draws } from '../code.ts'
 import type { Origin, Outcome, QueuedParent, Trace } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 import type { RunReceipt } from '../storage/records.ts'
@@ -49,6 +49,8 @@ export interface AttemptMark {
   isMarked(): boolean
   /** Recording an outcome also clears the flag. */
   setMark(batch: Batch, isMarked: boolean): void
+  /** Call it before the method starts. Returns the draws of an earlier attempt, or else `fresh`. The mark and a failure store them. */
+  draw?(fresh: Draws): Draws
 }
 
 /** What one attempt knows of its stored run, and needs in order to record a failure. */
@@ -57,6 +59,7 @@ export interface RunJob {
   readonly parent?: QueuedParent | undefined
   readonly id: string
   readonly isExclusive: boolean
+  readonly holders: readonly string[] | undefined
   readonly lastCalls: LastCalls
   readonly stepCalls: StepCalls
   /** The steps that are stored as running for a last attempt, and whose functions have certainly not begun. */
@@ -82,4 +85,8 @@ export interface Job extends Trace {
   /** The identity of the call that must have run before this one. */
   readonly predecessor?: string | undefined
   readonly streamId?: string | undefined
+  /** Marks a message that runs only if it signals or cancels a run. See overtaking.ts. */
+  readonly overtakes?: true
+  /** Gets the position of the actor's events as of the method's result. */
+  readonly onPosition?: ((position: number) => void) | undefined
 }

@@ -8,10 +8,12 @@
  */
 
 import { day, OrbitError, second } from '@orbitkv/base'
+import { clusterVersions } from '@orbitkv/routing'
 import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { packValue } from '../api/json.ts'
 import { actorLimits } from '../api/limits.ts'
+import type { Draws } from '../code.ts'
 import {
   type ActorName,
   type DeliverReply,
@@ -26,6 +28,7 @@ import { ActorAddress, channelTag, dueKeyOf, parsePeer, peerSuffix, sequenceOf }
 import type { Headers, Timer } from '../storage/records.ts'
 import { rememberedMs } from './acknowledgements.ts'
 import type { Activations } from './activations.ts'
+import { childMessage, isSameParent, onChildEnd, parentMessage } from './children.ts'
 import {
   addDeadLetter,
   findDeadLetter,
@@ -36,8 +39,9 @@ import {
 } from './dead-letters.ts'
 import { callActor, type Environment, isFailure, resume } from './environment.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
+import { overtake } from './overtaking.ts'
 import { postponementMs } from './scheduler.ts'
-import { childMessage, StoredRun } from './stored-run.ts'
+import { StoredRun } from './stored-run.ts'
 
 const { messageMs, pageBytesMax } = actorLimits
 const messagesPerDeliveryMax = 100
@@ -75,12 +79,13 @@ export async function deliverChannel(
   // this node will get the same module.
   if (
     method !== undefined &&
-    (type === undefined || !(type.hasMethod(method) || method === hookMessage || method === childMessage))
+    (type === undefined || !(type.hasMethod(method) || [hookMessage, childMessage, parentMessage].includes(method)))
   ) {
     environment.onParked(`messages for method ${method} of type ${target.type}`)
     return 'parked'
   }
-  const reply = method === undefined ? { done: messages.length } : await send(environment, address, target, messages)
+  const reply: DeliverReply | undefined =
+    method === undefined ? { done: messages.length } : await send(environment, address, target, messages, timer.tried)
 
   await loadAndRun(shard, () => {
     const batch = new Batch(environment)
@@ -91,10 +96,15 @@ export async function deliverChannel(
       const error = actorErrors.message_expired({ actor: labelOf(target), days: messageMs / day })
       addDeadLetter(environment, batch, address, { source: undeliveredTo(target), method, args }, error)
     }
-    const waitMs = reply === undefined ? postponementMs(timer.delays) : (reply.retryMs ?? 0)
-    const next = { dueAt: batch.now + waitMs, delays: reply === undefined ? timer.delays + 1 : 0 }
+    const left = environment.records.count('outbox', address.range(peer))
+    const tried = reply === undefined ? timer.tried : reply.tried
+    // A message that was added during this delivery may be a signal.
+    const hasUntried = reply?.tried !== undefined && reply.tried !== timer.tried && left > messages.length
+    const isPostponed = (reply === undefined || tried !== undefined) && !hasUntried
+    const waitMs = isPostponed ? postponementMs(timer.delays) : (reply?.retryMs ?? 0)
+    const next = { dueAt: batch.now + waitMs, delays: isPostponed ? timer.delays + 1 : 0, tried }
     // A dead letter may add its `onDeadLetter` message to this same channel.
-    const hasMore = areExpired || environment.records.count('outbox', address.range(peer)) > done.length
+    const hasMore = areExpired || left > done.length
     batch.setTimer(timerKey, hasMore ? next : undefined)
     batch.write()
     if (hasMore || done.length === 0) return
@@ -139,10 +149,11 @@ async function send(
   { type, id }: ActorName,
   target: ActorName,
   messages: readonly Message[],
+  tried: number | undefined,
 ): Promise<DeliverReply | undefined> {
   // A message must not be sent while a leader change can still undo it.
   if (!owner.settled) await shard.commit()
-  const request: DeliverRequest = { kind: 'deliver', ...target, sender: { type, id }, messages }
+  const request: DeliverRequest = { kind: 'deliver', ...target, sender: { type, id }, messages, tried }
   try {
     return await callActor<DeliverReply>(shard.router, request, { idempotent: true })
   } catch (error) {
@@ -151,11 +162,30 @@ async function send(
   }
 }
 
-export async function receive(activations: Activations, request: DeliverRequest): Promise<DeliverReply> {
+/** If a message stalls behind a run, the sender gets its reply at once and asks again later, while the delivery goes on here. */
+export function receive(activations: Activations, request: DeliverRequest): Promise<DeliverReply> {
+  const { shard } = activations.environment
+  return new Promise((resolve, reject) => {
+    let isAnswered = false
+    const answer = (reply: DeliverReply): void => {
+      isAnswered = true
+      resolve(reply)
+    }
+    runMessages(activations, request, answer)
+      .then((reply) => (isAnswered ? shard.commit() : resolve(reply)))
+      .catch(reject)
+  })
+}
+
+async function runMessages(
+  activations: Activations,
+  request: DeliverRequest,
+  answer: (reply: DeliverReply) => void,
+): Promise<DeliverReply> {
   const { environment } = activations
   const { shard } = environment
   const { clock } = shard
-  const endMs = clock.monotonic() + deliveryMs
+  let endMs = clock.monotonic() + deliveryMs
   const address = new ActorAddress(request)
   const taken = await lastTaken(environment, address, request)
   resume(environment)
@@ -167,7 +197,18 @@ export async function receive(activations: Activations, request: DeliverRequest)
     }
     const guard = new Delivery(environment, address, request.sender, message)
     try {
-      await activations.submit(address, () => guard.job)
+      const isFirst = !activations.find(address)?.has(guard.identity)
+      const result = activations.submit(address, () => guard.job)
+      const attempt = typeof result === 'string' ? undefined : activations.find(address)?.attemptOf(guard.identity)
+      const mayStall = attempt !== undefined && shard.router.clusterVersion >= clusterVersions.heldRuns
+      if (mayStall && (await Promise.race([attempt.stalled, result])) === true) {
+        await overtake(activations, address, request, message, inboxMs)
+        const reply = { done, tried: request.messages.at(-1)!.sequence }
+        if (!isFirst) return reply
+        answer(reply)
+        endMs = Infinity
+      }
+      await result
     } catch (error) {
       if (!isFailure(error) && done === 0) throw error
       const retryMs = await loadAndRun(shard, () => {
@@ -200,7 +241,7 @@ async function lastTaken(environment: Environment, address: ActorAddress, reques
   throw actorErrors.out_of_order({ actor: labelOf(address) })
 }
 
-class Delivery implements Guard, AttemptMark {
+export class Delivery implements Guard, AttemptMark {
   readonly identity: string
   readonly dueAt: number
   readonly job: Job
@@ -209,6 +250,7 @@ class Delivery implements Guard, AttemptMark {
   readonly #source: string
   readonly #message: Message
   readonly #key: Buffer
+  #draws: Draws | undefined
 
   constructor(environment: Environment, address: ActorAddress, sender: ActorName, message: Message) {
     this.#environment = environment
@@ -228,7 +270,13 @@ class Delivery implements Guard, AttemptMark {
   }
 
   find(): Outcome | undefined {
-    return this.#position().sequence >= this.#message.sequence ? { result: '' } : undefined
+    const { sequence, passed } = this.#position()
+    return sequence >= this.#message.sequence || passed?.includes(this.#message.sequence) ? { result: '' } : undefined
+  }
+
+  draw(fresh: Draws): Draws {
+    this.#draws = this.#position().draws ?? fresh
+    return this.#draws
   }
 
   isMarked(): boolean {
@@ -236,30 +284,43 @@ class Delivery implements Guard, AttemptMark {
   }
 
   setMark(batch: Batch, isMarked: boolean): void {
-    const { sequence, attempts } = this.#position()
-    batch.put('inbox', this.#key, { sequence, attempts, ...(isMarked && { isRunning: true as const }) }, '', inboxMs)
+    this.#update(batch, { isRunning: isMarked || undefined })
   }
 
   recordResult(batch: Batch): void {
-    if (this.#message.method === childMessage) {
-      const [run, signal] = JSON.parse(this.#message.args)
-      StoredRun.find(this.#environment, batch, this.#address, run)?.signal(signal, '')
+    const { method, args, sequence } = this.#message
+    const find = (id: string): StoredRun | undefined => StoredRun.find(this.#environment, batch, this.#address, id)
+    if (method === childMessage) {
+      const [id, signal, isCancelled = false] = JSON.parse(args)
+      const parent = find(id)
+      if (parent !== undefined) onChildEnd(parent, signal, isCancelled)
+    } else if (method === parentMessage) {
+      const [parent] = JSON.parse(args)
+      const runs = [...this.#environment.records.range('runs', this.#address.range())]
+      const child = runs.find(({ header }) => isSameParent(header.receipt?.parent, parent))
+      if (child !== undefined) find(child.key.toString('utf8', this.#address.prefix.length))?.cancel(true)
     }
-    batch.put('inbox', this.#key, { sequence: this.#message.sequence, attempts: 0 }, '', inboxMs)
+    const passed = this.#position().passed?.filter((later) => later > sequence)
+    batch.put('inbox', this.#key, { sequence, attempts: 0, passed: passed?.length ? passed : undefined }, '', inboxMs)
   }
 
   recordFailure(batch: Batch, error: OrbitError): void {
     const { method, args } = this.#message
-    const { sequence, attempts } = this.#position()
+    const { attempts } = this.#position()
     if (isLastAttempt(this.#environment, this.#address.type, method, attempts + 1, error)) {
       addDeadLetter(this.#environment, batch, this.#address, { source: this.#source, method, args }, error)
       this.recordResult(batch)
-    } else batch.put('inbox', this.#key, { sequence, attempts: attempts + 1 }, '', inboxMs)
+    } else this.#update(batch, { attempts: attempts + 1, isRunning: undefined })
+  }
+
+  #update(batch: Batch, change: Partial<Headers['inbox']>): void {
+    const old = this.#position()
+    batch.put('inbox', this.#key, { ...old, draws: this.#draws ?? old.draws, ...change }, '', inboxMs)
   }
 
   #work(): Pick<Job, 'kind' | 'method' | 'args'> {
     const { method, args } = this.#message
-    if (method === childMessage) return { kind: 'hook', method: '', args }
+    if (method === childMessage || method === parentMessage) return { kind: 'hook', method: '', args }
     if (method !== hookMessage) return { kind: 'method', method, args }
     const letter = findDeadLetter(this.#environment, this.#address, JSON.parse(args)[0])
     // If the letter has since been resent or dropped, the empty hook name makes the job do nothing.

@@ -63,10 +63,6 @@ export class OpenEntries {
     )
   }
 
-  get hasWaits(): boolean {
-    return this.with('waiting').some(([, { kind }]) => kind !== 'step')
-  }
-
   get indexes(): number[] {
     return [...this.#entries.keys()]
   }
@@ -109,10 +105,15 @@ export class OpenEntries {
   }
 
   /** Records the ends of steps and, if `awaited` is given, ends the sleeps and waits that are due. */
-  settle(ends: readonly StepEnd[], awaited: readonly number[] | undefined, mayTakeSignal: boolean): void {
+  settle(
+    ends: readonly StepEnd[],
+    awaited: readonly number[] | undefined,
+    mayTakeSignal: boolean,
+    mayEnd: StepFilter,
+  ): void {
     const endings: Ending[] = ends.map((end) => ({ time: end.time, apply: () => this.#endStep(end) }))
     for (const index of awaited === undefined ? [] : this.#candidates(awaited)) {
-      const ending = this.#endingOf(index)
+      const ending = mayEnd(this.#entries.get(index)!.header) ? this.#endingOf(index) : undefined
       if (ending !== undefined) endings.push(ending)
     }
     const rankOf = ({ signal }: Ending): number => (signal ? sequenceOf(signal) : Number.MAX_SAFE_INTEGER)
@@ -151,11 +152,11 @@ export class OpenEntries {
     )
   }
 
-  setCalls(index: number, calls: Step['calls']): void {
-    this.#set(index, { calls })
+  amend(index: number, change: Pick<Step, 'calls' | 'child' | 'isShielded'>): void {
+    this.#set(index, change)
   }
 
-  /** Fails the pending entries with the run's cancellation, except for the steps that are not cancellable. */
+  /** Fails the pending entries with the run's cancellation, except for those that are not cancellable. */
   cancel(): void {
     const { cancellation } = this.#run
     const pending = this.with('waiting').filter(([, { isShielded }]) => !isShielded)
@@ -176,7 +177,11 @@ export class OpenEntries {
   retry(): void {
     for (const [index, { error, isSpent }] of this.with('failed')) {
       if (isSpent) this.#end(index, 'adopt', { result: this.#entries.get(index)!.text })
-      else if (error?.code === 'actors.step_failed') this.#move(index, 'repeat', { attempts: 0, endedAt: undefined })
+      else if (error?.code === 'actors.step_failed')
+        this.#move(index, 'repeat', { attempts: 0, endedAt: undefined, calls: undefined })
+      // It is refused again, unless a deploy has made it not cancellable.
+      else if (error?.code === 'actors.run_cancelled')
+        this.#move(index, 'repeat', { error: undefined, endedAt: undefined })
     }
   }
 

@@ -42,7 +42,8 @@ export async function sendThroughOutages(
     } catch (thrown) {
       const error = isAheadOfCallee(registry, request, thrown) ? notDeployed(request) : thrown
       const attempt = caller()
-      if (attempt === undefined || request.idempotency === undefined || !isOutage(error)) throw error
+      if (attempt === undefined || !request.idempotency || request.idempotency.isOnlyForRun || !isOutage(error))
+        throw error
       if (!mayRepeat()) {
         // The callee may be a run that continues only after this stop, so the job is left to the next leader.
         attempt.abort(routingErrors.outcome_unknown({ reason: 'its shard stopped during a nested call' }))

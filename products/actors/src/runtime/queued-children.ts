@@ -1,14 +1,14 @@
 /**
- * A run's call of an exclusive method waits in memory like any other call, and its parent stays busy. If the parent's type has
- * `queueCalls`, the call is stored as a queued run just before either side's timeout would end that wait. It is then a child, so its
- * parent waits for as long as it takes.
+ * A run's call that another run keeps out waits in memory like any other call, and its parent stays busy. Just before either side's
+ * timeout would end that wait, the call is stored as a queued run. It is then a child, so its parent waits for as long as it takes.
  *
  * Invariants:
- * 1. The run keeps the call's place in the queue, also through a restart.
+ * 1. An exclusive run keeps the call's place in the queue, also through a restart.
  * 2. A call is not stored if the holder waits for one of its callers, since no timeout would end that cycle.
  * 3. The child begins only if its parent has neither ended nor been cancelled by then, since nobody would compensate for it.
  */
 
+import { clusterVersions } from '@orbitkv/routing'
 import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { randomKey } from '../digest.ts'
@@ -17,12 +17,13 @@ import type { ActorName, QueuedParent, WaitsReply } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import { ActorAddress } from '../storage/keys.ts'
 import type { Attempt } from './attempt.ts'
-import { limitShare } from './child-stays.ts'
 import { callActor, type Environment } from './environment.ts'
 import { isExclusiveJob } from './job-checks.ts'
 import { StoredRun } from './stored-run.ts'
 import { createRun, Parked } from './writes.ts'
 
+/** The part of either side's timeout for which a call waits in memory. */
+export const limitShare = 0.9
 const probedHoldersMax = 1024
 
 /** Call it when the attempt of a call from a parent has become asynchronous. */
@@ -30,7 +31,9 @@ export function watchQueuedChild(attempt: Attempt, result: Promise<unknown>): vo
   const { activation, job } = attempt
   const { environment, address } = activation
   const queueMs = job.origin?.queueMs
-  if (queueMs === undefined || attempt.hasStarted || !isExclusiveJob(activation, job)) return
+  const mayQueue =
+    isExclusiveJob(activation, job) || environment.shard.router.clusterVersion >= clusterVersions.heldRuns
+  if (queueMs === undefined || (attempt.hasStarted && !attempt.trial) || !mayQueue) return
   const delayMs = Math.min(queueMs, limitShare * environment.registry.get(address.type).timeoutMs)
   // The runs that are started after the call get higher numbers.
   const queuedAs = new Batch(environment).nextSequence() - 1
@@ -45,21 +48,25 @@ async function queueAsRun(attempt: Attempt, queuedAs: number): Promise<void> {
   const { method, guard, origin } = attempt.job
   const isWaiting = (): boolean =>
     !attempt.isAborted && !attempt.hasStarted && attempt.activation.newcomers.includes(attempt)
-  const holders = await loadAndRun(shard, () => runs.exclusive.of(address).holdersBeside(attempt.place))
-  if (holders.length === 0 || !isWaiting()) return
+  const isExclusive = isExclusiveJob(attempt.activation, attempt.job) || undefined
+  const holders = isExclusive
+    ? await loadAndRun(shard, () => runs.exclusive.of(address).holdersBeside(attempt.place))
+    : []
+  const holder = attempt.activation.hold?.holderBefore(attempt)
+  if (holder !== undefined) holders.push(holder)
+  if ((holders.length === 0 && !runs.exclusive.waiters.has(attempt)) || !isWaiting()) return
   const isCycle = await waitsForCaller(attempt, holders)
   await loadAndRun(shard, () => {
     if (!isWaiting() || guard?.find() !== undefined) return
     if (isCycle) {
-      const cycle = `${method} of ${label} waits for an exclusive method that waits for its caller`
-      const message = `deadlock: ${cycle}; use ctx.send, or take one of these methods out of exclusive`
-      return attempt.abort(Object.assign(actorErrors.deadlock({ cycle }), { message }))
+      const cycle = `${method} of ${label} waits for a method that waits for its caller`
+      return attempt.abort(actorErrors.deadlock({ cycle }))
     }
     const { place, runId } = attempt
     const batch = new Batch(environment)
     const run = createRun(attempt, batch, registry.get(address.type), randomKey())
     // An interrupted attempt of this call may have made nested calls.
-    run.update({ isExclusive: true, calledAs: guard?.identity, queuedAs: place ? queuedAs : run.header.sequence })
+    run.update({ isExclusive, calledAs: guard?.identity, queuedAs: place ? queuedAs : run.header.sequence })
     run.update({ parentSequence: origin?.parentSequence })
     batch.afterWrite(() => place?.queue.handOver(place, runId, run.header))
     batch.write()
@@ -77,16 +84,16 @@ export async function askParent({ activation, runId }: Attempt, parent: QueuedPa
   await loadAndRun(shard, () => runs.change(address, runId, (run) => run.update({ parentSequence: undefined })))
 }
 
-/** The parent's answer to `askParent`. Unless it is strict, a run may call children while it compensates. */
+/** The parent's answer to `askParent`. A run of an earlier release may call children while it compensates. */
 export function wantsChild(environment: Environment, parent: QueuedParent): boolean {
   const run = StoredRun.find(environment, new Batch(environment), new ActorAddress(parent), parent.run)
   if (run === undefined || run.header.sequence !== parent.sequence) return false
   if (run.phase === 'active') return true
-  if (run.phase === 'cancelling' || run.rules.staysCancelled) return false
+  if (run.isRefusing) return false
   return !run.header.cancelled?.includes(`signal ${parent.signal}`)
 }
 
-/** Follows the waits backwards, from the call's callers to the exclusive methods that wait for those. */
+/** Follows the waits backwards, from the call's callers to the methods that wait for those. */
 async function waitsForCaller({ activation, job }: Attempt, holders: readonly string[]): Promise<boolean> {
   const { router } = activation.environment.shard
   const reached = new Set(job.origin?.holders)

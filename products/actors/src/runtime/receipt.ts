@@ -8,6 +8,7 @@ import { Loads } from '@orbitkv/engine'
 import { deadlineRefusal, type Retention, recordExpiry, toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import { digest } from '../digest.ts'
+import { asTerminal } from '../failure.ts'
 import { runMarker } from '../journal-types.ts'
 import { type Idempotency, labelOf, type Outcome } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
@@ -30,15 +31,13 @@ export class Receipt implements Guard {
   readonly #address: ActorAddress
   readonly #key: Buffer
   readonly #job: Job
+  readonly #idempotency: Idempotency
   /** Undefined once the call has been admitted. It may then run past its deadline. */
   #unchecked: Retention | undefined
 
-  constructor(
-    records: Records,
-    address: ActorAddress,
-    job: Job,
-    { key, retainMs, deadline, isAutomatic, round = 0, formerKey }: Idempotency,
-  ) {
+  constructor(records: Records, address: ActorAddress, job: Job, idempotency: Idempotency) {
+    const { key, retainMs, deadline, isAutomatic, round = 0, formerKey } = idempotency
+    this.#idempotency = idempotency
     this.identity = digest(key)
     this.formerIdentity = formerKey && digest(formerKey)
     this.#records = records
@@ -54,7 +53,7 @@ export class Receipt implements Guard {
   }
 
   find(): Outcome | undefined {
-    const outcome = this.#outcomeAt(this.#key)
+    const outcome = this.#outcomeAt(this.#key) ?? this.#refusalOfRepetition()
     if (outcome !== undefined || this.formerIdentity === undefined) return outcome ?? this.#refusal()
     return this.#outcomeAt(this.#address.key(this.formerIdentity))
   }
@@ -69,6 +68,7 @@ export class Receipt implements Guard {
   }
 
   recordResult(batch: Batch, result: string, isRead = false): void {
+    if (this.#idempotency.isOnlyForRun) return
     const readIn = isRead && this.#job.origin !== undefined ? this.round : undefined
     batch.put('receipts', this.#key, { fingerprint: this.fingerprint, readIn }, result, this.retainMs)
   }
@@ -95,6 +95,19 @@ export class Receipt implements Guard {
   recordFailure(batch: Batch, error: OrbitError): void {
     if (this.#job.origin !== undefined) return
     batch.put('receipts', this.#key, { fingerprint: this.fingerprint, error: toPlainError(error) }, '', this.retainMs)
+  }
+
+  /** Refuses the call of a step if an earlier attempt has made it with other arguments, and that has written. See step-calls.ts. */
+  #refusalOfRepetition(): Outcome | undefined {
+    const hasWritten = (start: string): boolean => {
+      const range = { gte: this.#address.key(start), lt: this.#address.key(`${start}~`) }
+      return [...this.#records.range('receipts', range)].some(({ header }) => header.readIn === undefined)
+    }
+    if (!this.#idempotency.replaces?.some(hasWritten)) return undefined
+    const call = `a call of ${this.#job.method} of ${labelOf(this.#address)}`
+    const error = asTerminal(actorErrors.call_in_doubt({ actor: labelOf(this.#address), run: '', call }))
+    error.message = `an earlier attempt of the step made ${call} with other arguments, so this one was not run; compute the arguments before the step`
+    return { error: toPlainError(error) }
   }
 
   #outcomeAt(key: Buffer): Outcome | undefined {

@@ -2,6 +2,7 @@
 
 import { OrbitError } from '@orbitkv/base'
 import { loadAndRun } from '@orbitkv/shard'
+import type { Draws } from '../code.ts'
 import type { Outcome } from '../protocol.ts'
 import { afterSkipping, following, isSkipped } from '../schedule.ts'
 import { Batch } from '../storage/batch.ts'
@@ -24,6 +25,7 @@ export class Firing implements Guard, AttemptMark {
   readonly #reminder: Reminder
   readonly #address: ActorAddress
   readonly #source: string
+  #draws: Draws | undefined
 
   constructor(environment: Environment, key: Buffer, stored: Stored<'timers'>, reminder: Reminder) {
     const { address, suffix } = ActorAddress.parse(key)
@@ -36,6 +38,7 @@ export class Firing implements Guard, AttemptMark {
     this.#source = `reminder ${this.reminderName}`
     this.identity = `reminder ${reminder.sequence} ${reminder.at}`
     this.dueAt = reminder.at
+    this.#draws = stored.header.draws
   }
 
   async run(activations: Activations): Promise<'done' | 'parked'> {
@@ -60,7 +63,10 @@ export class Firing implements Guard, AttemptMark {
       resume(environment)
       if (!(error instanceof OrbitError)) throw error
       const delays = this.#stored.header.delays
-      return this.#write((batch) => this.#retry(batch, reminder, postponementMs(delays), delays + 1))
+      return this.#write((batch) => {
+        this.#draws = environment.records.get('timers', this.#key)?.header.draws
+        this.#retry(batch, reminder, postponementMs(delays), delays + 1)
+      })
     }
   }
 
@@ -73,13 +79,24 @@ export class Firing implements Guard, AttemptMark {
     return isPending ? undefined : { result: '' }
   }
 
+  draw(fresh: Draws): Draws {
+    this.#draws = this.#stored.header.draws ?? fresh
+    return this.#draws
+  }
+
   isMarked(): boolean {
     return this.#stored.header.isRunning === true
   }
 
   setMark(batch: Batch, isMarked: boolean): void {
     const { dueAt, delays } = this.#stored.header
-    const timer = { dueAt, delays, reminder: this.#reminder, ...(isMarked && { isRunning: true as const }) }
+    const timer = {
+      dueAt,
+      delays,
+      reminder: this.#reminder,
+      draws: this.#draws,
+      ...(isMarked && { isRunning: true as const }),
+    }
     // The due time is unchanged, so the entry in the due index stays.
     batch.put('timers', this.#key, timer, this.#stored.text)
   }
@@ -109,7 +126,7 @@ export class Firing implements Guard, AttemptMark {
   }
 
   #retry(batch: Batch, reminder: Reminder, waitMs: number, delays: number): void {
-    batch.setTimer(this.#key, { dueAt: batch.now + waitMs, delays, reminder }, this.#stored.text)
+    batch.setTimer(this.#key, { dueAt: batch.now + waitMs, delays, reminder, draws: this.#draws }, this.#stored.text)
   }
 
   /** Writes nothing if the reminder has changed meanwhile. */

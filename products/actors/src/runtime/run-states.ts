@@ -11,11 +11,11 @@ import type { Run, Step } from '../storage/records.ts'
  * - `active`: the run has no cancellation.
  * - `cancelling`: a cancellation has been accepted, and the method has not been told.
  * - `compensating`: the method has been told, and is left to undo its work.
- * - `cancelledAgain`: a further cancellation has come. It never disturbs the compensation, but keeps a strict run from starting anew.
+ * - `cancelledAgain`: a further cancellation has come. It never disturbs the compensation, but keeps the run from starting anew.
  */
 export type RunPhase = 'active' | 'cancelling' | 'compensating' | 'cancelledAgain'
 
-/** `tell` fails the pending entries. With `comeBack`, the method begins an entry that has the name of a cancelled one. A strict run has no such event. */
+/** `tell` fails the pending entries. With `comeBack`, a run of an earlier release begins an entry that has the name of a cancelled one. */
 export type RunEvent = 'cancel' | 'tell' | 'comeBack'
 
 /**
@@ -45,6 +45,11 @@ const transitions: { readonly run: Table<RunPhase, RunEvent>; readonly entry: Ta
 export function phaseOf({ isCancelled, cancelled, isCancelledAgain }: Run): RunPhase {
   if (cancelled !== undefined) return isCancelledAgain ? 'cancelledAgain' : 'compensating'
   return isCancelled ? 'cancelling' : 'active'
+}
+
+/** Whether only entries that are not cancellable begin. A run of an earlier release may compensate in others. */
+export function isRefusing(run: Run, phase: RunPhase = phaseOf(run)): boolean {
+  return phase !== 'active' && (run.rules === 'strict' || phase === 'cancelling')
 }
 
 /** Whether the run was cancelled before its first entry, and still has none. It lasts only for its nested calls, and commits nothing. */

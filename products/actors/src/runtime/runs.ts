@@ -20,6 +20,7 @@ import type { Attempt } from './attempt.ts'
 import { type Environment, resume } from './environment.ts'
 import { ExclusiveQueues, isExclusiveRun, runIdentity } from './exclusive-queue.ts'
 import { sleepInQueue } from './exclusive-runs.ts'
+import type { Hold } from './hold.ts'
 import type { AttemptMark, Guard, Job, RunJob } from './job.ts'
 import { LastCalls } from './last-calls.ts'
 import { interruptions } from './open-entries.ts'
@@ -28,6 +29,7 @@ import { Reservations } from './reservations.ts'
 import { describeRun, findRun } from './run-reads.ts'
 import type { RunPhase } from './run-states.ts'
 import { postponementMs } from './scheduler.ts'
+import { refusalOfRetry } from './stale-retries.ts'
 import { StepCalls } from './step-calls.ts'
 import { runSource, StoredRun } from './stored-run.ts'
 import { WideRuns } from './wide-runs.ts'
@@ -43,7 +45,6 @@ const waitForSignal: Outcome = { result: runMarker }
 
 interface Caller {
   readonly timer: Timer
-  readonly isParent: boolean
   /** The label of the run's actor, if the caller is a method or step that stays in progress until the run ends. */
   readonly callee: string | undefined
   readonly answer: (outcome: Outcome | Error) => void
@@ -79,7 +80,8 @@ export class Runs {
       const found = records.get('runs', address.key(id))
       if (found?.header.failure === undefined) {
         let isAsleep = false
-        if (found?.header.queuedAs !== undefined) this.change(address, id, (run) => (isAsleep = sleepInQueue(run)))
+        if (found?.header.queuedAs !== undefined && found.header.isExclusive)
+          this.change(address, id, (run) => (isAsleep = sleepInQueue(run)))
         return isAsleep ? undefined : found
       }
       this.change(address, id, (run) => run.expire())
@@ -109,12 +111,7 @@ export class Runs {
     const outcome = await loadAndRun(shard, () => {
       const run = records.get('runs', address.key(id))?.header
       if (run === undefined || run.failure !== undefined) return guard?.find()
-      if (run.receipt?.parent === undefined) return this.#endOf(address, id, undefined, origin && actor)
-      const stayMs = origin?.stayMs
-      const mayStay =
-        stayMs !== undefined &&
-        !StoredRun.find(this.#environment, new Batch(this.#environment), address, id)?.entries.hasWaits
-      return mayStay ? this.#endOf(address, id, stayMs) : waitForSignal
+      return run.receipt?.parent === undefined ? this.#endOf(address, id, origin && actor) : waitForSignal
     })
     if (outcome === undefined) throw actorErrors.run_cancelled({ actor, run: id })
     if (outcome instanceof Error) throw outcome
@@ -125,15 +122,8 @@ export class Runs {
     for (const caller of this.#callers.get(`${labelOf(actor)}\0${id}`) ?? []) caller.answer(outcome)
   }
 
-  /** Releases the parent of a run that has reached a sleep or wait. */
-  onWaiting(actor: ActorName, id: string): void {
-    for (const caller of this.#callers.get(`${labelOf(actor)}\0${id}`) ?? [])
-      if (caller.isParent) caller.answer(waitForSignal)
-  }
-
-  /** Whether the run has stayed for a child since its last checkpoint. */
-  hasStayed(actor: ActorName, id: string): boolean {
-    return this.#attemptOf(actor, id)?.turn?.stored?.stays !== undefined
+  holdOf(actor: ActorName): Hold | undefined {
+    return this.#activations.find(actor)?.hold
   }
 
   onPhase(actor: ActorName, id: string, phase: RunPhase): void {
@@ -141,13 +131,13 @@ export class Runs {
     if (run !== undefined) run.phase = phase
   }
 
-  /** Retries the failed run that a nested call has become, once for each retry of its parent. */
+  /** Retries the failed run that a nested call has become, once for each retry of its parent. One that needs force stays failed. */
   retryChild(address: ActorAddress, { identity, fingerprint, round }: Receipt): void {
     this.change(address, digest(`${identity} ${fingerprint}`), (run) => {
       const { receipt } = run.header
       if (receipt?.parent === undefined || (receipt.round ?? 0) >= round) return
       run.update({ receipt: { ...receipt, round } })
-      run.retry()
+      if (refusalOfRetry(run) === undefined) run.retry()
     })
   }
 
@@ -163,13 +153,11 @@ export class Runs {
     if (isUrgent) attempt?.abort(reason)
     else if (turn !== undefined) {
       const { checkpoints, replyCount } = turn
-      turn.stored?.stays?.release()
       this.#environment.shard.clock.after(cancelGraceMs, () => {
         if (attempt?.turn !== turn || turn.checkpoints !== checkpoints) return
-        const { alwaysCompensate } = turn.type.manifest
-        if (alwaysCompensate && turn.stored !== undefined && turn.stored.phase !== 'cancelling') return
-        const isCalling = turn.callees.length > 0 || (alwaysCompensate && turn.replyCount !== replyCount)
-        if (isCalling || turn.isStaying || turn.isAtCheckpoint) this.interrupt(actor, id, reason, false)
+        if (turn.stored !== undefined && turn.stored.phase !== 'cancelling') return
+        if (turn.callees.length > 0 || turn.replyCount !== replyCount || turn.isAtCheckpoint)
+          this.interrupt(actor, id, reason, false)
         else attempt.abort(reason)
       })
     }
@@ -210,7 +198,7 @@ export class Runs {
     if (run === undefined) return action === 'cancel' && this.#cancelMethod(address, id)
     if (action === 'cancel') run.cancel()
     else if (action !== 'retry') run.signal(action.name, action.value)
-    else if (!run.retry()) return false
+    else if (!run.retry(request.force)) return false
     receipt?.recordResult(batch, 'true')
     batch.write()
     return true
@@ -245,8 +233,7 @@ export class Runs {
   /** Releases the callers. One that has an idempotency key asks the next leader. */
   stop(): void {
     this.#isStopped = true
-    for (const callers of this.#callers.values())
-      for (const caller of callers) caller.answer(caller.isParent ? waitForSignal : leftRunning())
+    for (const callers of this.#callers.values()) for (const caller of callers) caller.answer(leftRunning())
     this.wide.clear()
     this.exclusive.stop()
   }
@@ -264,24 +251,16 @@ export class Runs {
     return attempts.find((attempt) => attempt.hasStarted && attempt.runId === id)
   }
 
-  #endOf(
-    address: ActorAddress,
-    id: string,
-    stayMs?: number,
-    callee?: string,
-  ): Outcome | Error | Promise<Outcome | Error> {
-    const isParent = stayMs !== undefined
+  #endOf(address: ActorAddress, id: string, callee?: string): Outcome | Error | Promise<Outcome | Error> {
     const name = `${labelOf(address)}\0${id}`
-    const stillRunning = (): Outcome | Error =>
-      isParent ? waitForSignal : actorErrors.still_running({ actor: labelOf(address), run: id })
-    if (this.#isStopped) return isParent ? waitForSignal : leftRunning()
+    const stillRunning = (): Error => actorErrors.still_running({ actor: labelOf(address), run: id })
+    if (this.#isStopped) return leftRunning()
     if (this.#callerCount === callersMax) return stillRunning()
     return new Promise((resolve) => {
       const callers = this.#callers.get(name) ?? new Set()
       const caller: Caller = {
-        isParent,
         callee,
-        timer: this.#environment.shard.clock.after(stayMs ?? callerWaitMs, () => caller.answer(stillRunning())),
+        timer: this.#environment.shard.clock.after(callerWaitMs, () => caller.answer(stillRunning())),
         answer: (outcome) => {
           caller.timer.cancel()
           callers.delete(caller)
@@ -328,6 +307,7 @@ class NextTurn implements Guard, AttemptMark {
       lastCalls: new LastCalls(),
       stepCalls: new StepCalls(),
       isExclusive: isExclusiveRun(environment, address, stored.header),
+      holders: stored.header.holders,
       parent:
         parentSequence === undefined ? undefined : receipt?.parent && { ...receipt.parent, sequence: parentSequence },
     }

@@ -15,7 +15,6 @@ import type { ActorCode } from '../code.ts'
 import { type ActorsConfig, actorsConfig } from '../config.ts'
 import { digest } from '../digest.ts'
 import { inEmptyContext } from '../empty-context.ts'
-import { requestMethod } from '../hosted-type.ts'
 import { runMarker } from '../journal-types.ts'
 import {
   type ActorName,
@@ -24,6 +23,7 @@ import {
   type CancelRequest,
   type DeleteRequest,
   labelOf,
+  type PositionedReply,
   type QueuedParent,
   serviceName,
   type WaitsReply,
@@ -43,7 +43,6 @@ import { type ActorObserver, type Environment, resume } from './environment.ts'
 import { EventPolls } from './events.ts'
 import type { Job } from './job.ts'
 import { KeyReads } from './key-reads.ts'
-import { warnOfRecheck } from './login-guesses.ts'
 import { deliverChannel, isPending, receive } from './messages.ts'
 import { wantsChild } from './queued-children.ts'
 import { inspect, query } from './reads.ts'
@@ -171,8 +170,7 @@ export class ActorService implements Service<ActorRequest> {
       onFailure({ type, id }, method, error) {
         const { registry, onFailure } = options
         onFailure({ type, id }, method, error)
-        // A stale retry is only a warning, since nothing has failed.
-        if (!registry.find(type)?.hasHook('onError') || error.code === 'actors.stale_retry') return
+        if (!registry.find(type)?.hasHook('onError')) return
         inEmptyContext(() => registry.reportError({ type, id }, method, error)).catch((failure) =>
           onFailure({ type, id }, 'onError', failure),
         )
@@ -228,22 +226,15 @@ export class ActorService implements Service<ActorRequest> {
         return inspect(this.#activations, request)
       case 'events':
         if (request.isAdmitted) return this.#polls.poll(request)
-        if (request.admittedAs !== undefined) return this.#recheck(request)
-        return this.#admission.admit(
-          request,
-          (caller) => this.#firstPage(request, caller),
-          request.connection !== undefined,
+        return this.#admission.admit(request, (caller) =>
+          request.admittedAs === undefined ? this.#firstPage(request, caller) : this.#readmit(request, caller),
         )
       case 'authorize':
         return this.#admission.authorize(request, request.readers)
       case 'output':
         return this.#polls.pollOutput(request)
       case 'connect':
-        return this.#admission.admit(
-          request,
-          (caller, isGuest) => this.#connections.connect(request, caller, isGuest),
-          true,
-        )
+        return this.#admission.admit(request, (caller) => this.#connections.connect(request, caller))
       case 'renew':
         return this.#connections.renew(request)
       case 'release':
@@ -364,7 +355,9 @@ export class ActorService implements Service<ActorRequest> {
     const kind = request.connection === undefined ? 'subscribe' : 'connect'
     const read = (): Promise<EventsReply> => this.#polls.poll(request)
     const page = await (kind === 'connect' ? this.#connections.firstPage(request, request.connection!, read) : read())
-    const [refusal] = page.isGuarded ? await this.#admission.authorize(request, [{ kind, caller }]) : []
+    const [refusal] = page.isGuarded
+      ? await this.#admission.authorize(request, [{ kind, caller, isVisitor: request.isVisitor }])
+      : []
     if (refusal) throw fromPlainError(refusal)
     if (kind === 'subscribe' && this.#environment.registry.get(request.type).hasHook('onConnect')) {
       resume(this.#environment)
@@ -373,22 +366,10 @@ export class ActorService implements Service<ActorRequest> {
     return { ...page, caller }
   }
 
-  /** A guest's connection keeps its caller for as long as `authenticate` goes on inventing callers. */
-  #recheck(request: EventsRequest): EventsReply | Promise<EventsReply> {
-    const guest = request.connection && this.#connections.guestOf(request, request.connection)
-    return this.#admission.admit<EventsReply>(
-      request,
-      (caller, isGuest) =>
-        guest && isGuest ? { after: 0, time: 0, events: [], caller: guest } : this.#readmit(request, caller),
-      Boolean(guest),
-    )
-  }
-
   /** If a subscriber has become another caller, such as a guest after a logout, `onConnect` has to accept that one. */
   async #readmit(request: EventsRequest, caller: string | undefined): Promise<EventsReply> {
     const type = this.#environment.registry.get(request.type)
     const isSame = caller === undefined || type.identify(caller) === type.identify(request.admittedAs!)
-    if (!isSame) warnOfRecheck(type, 'actors.not_connected', 'gave an open stream another caller')
     if (!isSame && type.hasHook('onConnect')) await this.#connections.admitSubscriber(request, caller)
     if (request.connection !== undefined) await this.#connections.assertCaller(request, request.connection, caller)
     return { after: 0, time: 0, events: [], caller }
@@ -397,6 +378,7 @@ export class ActorService implements Service<ActorRequest> {
   #queuedCallers(actor: ActorName, holder: string): WaitsReply | Promise<WaitsReply> {
     return loadAndRun(this.#environment.shard, () => {
       const queuedCallers = this.#runs.exclusive.of(new ActorAddress(actor)).callersBehind(holder)
+      queuedCallers.push(...(this.#runs.holdOf(actor)?.callersBehind(holder) ?? []))
       return { callees: [], callers: [], queuedCallers }
     })
   }
@@ -412,14 +394,24 @@ export class ActorService implements Service<ActorRequest> {
 
   #admitCall(request: CallRequest): unknown {
     if (request.origin !== undefined) return this.#callMethod(request, undefined)
-    return this.#admission.admit(request, (caller) => this.#callMethod(request, caller))
+    if (!request.wantsPosition) return this.#admission.admit(request, (caller) => this.#callMethod(request, caller))
+    return this.#admission.admit<string | PositionedReply>(request, async (caller) => {
+      let position: number | undefined
+      const result = await this.#callMethod(request, caller, (found) => (position = found))
+      return position === undefined ? result : { result, position }
+    })
   }
 
-  #callMethod(request: CallRequest, caller: string | undefined): string | Promise<string> {
+  #callMethod(
+    request: CallRequest,
+    caller: string | undefined,
+    onPosition?: Job['onPosition'],
+  ): string | Promise<string> {
     const { method, args, origin, streamId, traceparent, tracestate, traceHops } = request
     const isConnected = request.connection !== undefined && this.#connections.has(request, request.connection)
     const connection = isConnected ? request.connection : undefined
-    const access = origin === undefined && method !== requestMethod ? 'call' : undefined
+    const access =
+      origin === undefined && this.#environment.registry.get(request.type).isGuarded(method) ? 'call' : undefined
     const predecessor = request.after === undefined ? undefined : digest(request.after)
     const job: Job = {
       kind: 'method',
@@ -432,6 +424,7 @@ export class ActorService implements Service<ActorRequest> {
       connection,
       access,
       predecessor,
+      onPosition,
       traceparent,
       tracestate,
       traceHops,

@@ -1,12 +1,10 @@
 /**
- * Reports a step whose next attempt repeats a nested call with other arguments, since both calls take effect. The calls of an attempt
+ * Keeps the next attempt of a step from repeating a nested call with other arguments, since both calls would take effect. The calls of an attempt
  * are stored with its failure, or while it runs for long, so a short step that succeeds writes nothing more.
  */
 
-import { actorErrors } from '../api/errors.ts'
 import { digest } from '../digest.ts'
 import type { NestedCall } from '../journal-types.ts'
-import { labelOf } from '../protocol.ts'
 import { calleeOf } from '../runner/call-places.ts'
 import type { Step } from '../storage/records.ts'
 import type { StoredRun } from './stored-run.ts'
@@ -19,18 +17,30 @@ const valueBytesPerCall = 256
 interface StepAttempt {
   /** The callee of each call that may have taken effect, by its idempotency key. */
   readonly made: Map<string, string>
-  /** The calls of the earlier attempts, once they have been read. */
-  earlier?: NonNullable<Step['calls']>
-  isReported?: boolean
+  readonly earlier: NonNullable<Step['calls']>
 }
 
 export class StepCalls {
   hasUnstored = false
   readonly #attempts = new Map<number, StepAttempt>()
 
+  onStart(step: number, { calls = [] }: Step): void {
+    this.#attempts.set(step, { made: new Map(), earlier: calls })
+  }
+
+  /** Returns `Idempotency.replaces`: the earlier attempts' calls of this callee that the present one has not repeated. */
+  replacedBy(step: number, call: NestedCall, key: string): string[] | undefined {
+    const attempt = this.#attempts.get(step)
+    if (!attempt?.earlier.length) return undefined
+    const made = new Set(Array.from(attempt.made.keys(), shorten))
+    const callee = shorten(calleeOf(call))
+    const missing = attempt.earlier.flatMap(([one, earlier]) => (one === callee && !made.has(earlier) ? earlier : []))
+    return missing.includes(shorten(key)) ? undefined : missing
+  }
+
   /** Returns a function that forgets the call, for when it has failed. */
   onCall(step: number, call: NestedCall, key: string): () => void {
-    const attempt = this.#attempts.get(step) ?? { made: new Map() }
+    const attempt = this.#attempts.get(step) ?? { made: new Map(), earlier: [] }
     this.#attempts.set(step, attempt)
     if (attempt.made.size < callsMax) {
       attempt.made.set(key, calleeOf(call))
@@ -49,29 +59,18 @@ export class StepCalls {
     const step = run.entries.all.get(index)?.header
     if (!this.#attempts.has(index) || step === undefined) return
     run.batch.afterWrite(() => this.#attempts.delete(index))
-    if (!hasSucceeded || step.calls !== undefined) this.#store(run, index)
+    if (!hasSucceeded) this.#store(run, index)
   }
 
   #store(run: StoredRun, index: number): void {
     const attempt = this.#attempts.get(index)
     const step = run.entries.all.get(index)?.header
-    if (attempt === undefined || step === undefined) return
-    attempt.earlier ??= step.calls ?? []
+    if (!attempt?.made.size || step === undefined) return
     const added = new Map(Array.from(attempt.made, ([key, callee]) => [shorten(key), callee]))
-    const missed = new Set(attempt.earlier.flatMap(([callee, key]) => (added.delete(key) ? [] : callee)))
+    for (const [, key] of attempt.earlier) added.delete(key)
     const calls = Array.from(added, ([key, callee]) => [shorten(callee), key] as const)
     const fitting = Math.floor(run.environment.shard.store.valueBytesMax / valueBytesPerCall)
-    run.entries.setCalls(index, [...attempt.earlier, ...calls].slice(0, Math.min(callsMax, fitting)))
-
-    const call = [...added.values()].find((callee) => missed.has(shorten(callee)))
-    if (call === undefined || attempt.isReported) return
-    run.batch.afterWrite(() => (attempt.isReported = true))
-    const actor = labelOf(run.address)
-    const error = actorErrors.call_in_doubt({ actor, run: run.id, call, step: step.name })
-    error.message =
-      `step ${step.name} of run ${run.id} of ${actor} has repeated ${call} with other arguments, so both may have taken effect; ` +
-      'compute the arguments before the step'
-    run.report(error)
+    run.entries.amend(index, { calls: [...attempt.earlier, ...calls].slice(0, Math.min(callsMax, fitting)) })
   }
 }
 

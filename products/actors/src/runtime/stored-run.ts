@@ -7,34 +7,33 @@
  * 3. A signal is taken by a wait, passed to the run that starts anew under the same id, or reported.
  */
 
-import { type OrbitError, warnOnce } from '@orbitkv/base'
-import { toPlainError } from '@orbitkv/routing'
+import type { OrbitError } from '@orbitkv/base'
+import { clusterVersions, toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { RunChange } from '../code.ts'
 import { digest, randomKey } from '../digest.ts'
 import { shownCharsMax } from '../failure.ts'
 import type { HostedType } from '../hosted-type.ts'
-import { type Checkpoint, type Continuation, childSignal, isBulkRead } from '../journal-types.ts'
+import { type Checkpoint, type Continuation, isBulkRead } from '../journal-types.ts'
 import { labelOf, type Outcome } from '../protocol.ts'
-import { type RunRules, runRules } from '../rules.ts'
 import type { Batch } from '../storage/batch.ts'
 import { pagesOf, stepKey } from '../storage/journal.ts'
 import { type ActorAddress, keyspaces, runTag } from '../storage/keys.ts'
-import { addMessage } from '../storage/outbox.ts'
-import type { Run, Stored } from '../storage/records.ts'
+import type { Run, Step, Stored } from '../storage/records.ts'
+import { cancelChildren, tellParent } from './children.ts'
 import { addDeadLetter, retryDelayMs } from './dead-letters.ts'
 import type { Environment } from './environment.ts'
 import { isExclusiveRun } from './exclusive-queue.ts'
-import { senderOfChildEnd, wakeNextInQueue } from './exclusive-runs.ts'
+import { wakeNextInQueue } from './exclusive-runs.ts'
 import { interruptions, OpenEntries, type StepFilter } from './open-entries.ts'
 import { addFinishedRun, deleteFinishedRuns, relist } from './run-index.ts'
-import { isCancelledEarly, phaseOf, type RunPhase, runAfter } from './run-states.ts'
-import { digestOfReads } from './stale-retries.ts'
+import { isCancelledEarly, isRefusing, phaseOf, type RunPhase, runAfter } from './run-states.ts'
+import { digestOfReads, refusalOfRetry } from './stale-retries.ts'
 
 type NewRun = Pick<
   Run,
-  'method' | 'version' | 'rules' | 'caller' | 'connection' | 'receipt' | 'seed' | 'isExclusive' | 'holders'
+  'method' | 'version' | 'isStarted' | 'caller' | 'connection' | 'receipt' | 'seed' | 'isExclusive' | 'holders'
 >
 type Signal = Stored<'signals'> & { readonly key: Buffer }
 
@@ -54,8 +53,6 @@ export interface Advance extends Omit<Continuation, 'stored'> {
 }
 
 export const runSource = 'run '
-/** The reserved method name of the message by which a run tells its parent of its end. Its arguments are a run and a signal. */
-export const childMessage = 'onChildEnd()'
 const { runsMax, stepsMax, journalBytesMax, messageMs } = actorLimits
 /** A run fails after this many interruptions in a row outside its steps. */
 const interruptionsMax = 10
@@ -73,6 +70,8 @@ export class StoredRun {
   isNew = false
   /** Whether this batch finds it behind another exclusive run. */
   isAsleepInQueue = false
+  /** Whether a cancellation ends it in this batch, without a word to its method. */
+  isEndedUntold = false
   readonly #args: string
   #entries: OpenEntries | undefined
   #change: 'none' | 'updated' | 'removed' = 'none'
@@ -112,6 +111,7 @@ export class StoredRun {
     }
     const header = {
       ...run,
+      rules: 'strict' as const,
       seed: run.seed ?? randomKey(),
       trace: batch.trace,
       sequence: batch.nextSequence(),
@@ -129,15 +129,14 @@ export class StoredRun {
 
   /**
    * Whether the run has ended in this batch with a cancellation of which its method knows nothing. It then counts as cancelled, and
-   * must not start anew under its id. Unless it is strict, one that came during its compensation is ignored. An exclusive run
-   * never starts anew after a cancellation.
+   * must not start anew under its id. An exclusive run never
+   * starts anew after a cancellation.
    */
   static cancelsRestart(batch: Batch, address: ActorAddress, id: string): boolean {
     const ended = runsOfBatch.get(batch)?.get(`${labelOf(address)}\0${id}`)
     if (ended === undefined || !('result' in (ended.#outcome ?? {}))) return false
-    const isCancelledAgain = ended.phase === 'cancelledAgain' && ended.rules.staysCancelled
     const isFinal = ended.phase !== 'active' && ended.isExclusive
-    if (ended.phase !== 'cancelling' && !isCancelledAgain && !isFinal) return false
+    if (ended.phase !== 'cancelling' && ended.phase !== 'cancelledAgain' && !isFinal) return false
     ended.#outcome = { error: toPlainError(ended.cancellation) }
     return true
   }
@@ -174,9 +173,12 @@ export class StoredRun {
     return this.#entries
   }
 
-  /** Only `HostedType.rulesOfRun` knows whether a run without a record waits for its children. */
-  get rules(): Omit<RunRules, 'name' | 'waitsForChildren'> {
-    return runRules[this.header.rules ?? 'default']
+  get isRefusing(): boolean {
+    return isRefusing(this.header)
+  }
+
+  get isTold(): boolean {
+    return this.header.cancelled !== undefined
   }
 
   get phase(): RunPhase {
@@ -214,7 +216,7 @@ export class StoredRun {
   /** Adds a checkpoint to the journal. */
   append({ observations, requests, ends, activity }: Checkpoint): void {
     const { batch, address, id, entries } = this
-    const { stepCount, pages = 0, cancelled } = this.header
+    const { stepCount, pages = 0 } = this.header
     const what = `run ${id} of ${labelOf(address)}`
     let { journalBytes } = this.header
     const texts = pagesOf(observations, this.environment.shard.store.valueBytesMax)
@@ -234,14 +236,12 @@ export class StoredRun {
     const unshielded = this.isCancelledEarly && { isShielded: undefined }
     for (const [index, request] of requests.entries()) entries.add(stepCount + index, { ...request, ...unshielded })
     this.update({ stepCount: stepCount + requests.length, journalBytes, queuedAs: undefined })
-    if (requests.some(({ kind }) => kind !== 'step'))
-      batch.afterWrite(() => this.environment.runs.onWaiting(address, id))
     const callsBeforeCancel = this.header.callsBeforeCancel && 0
     if (activity !== 'failing') this.update({ times: undefined, sent: undefined, callsBeforeCancel })
     if (requests.length + ends.length > 0) this.update({ interruptions: 0 })
     // A loop that has come back to what was cancelled is no longer compensating.
-    const isBack = requests.some(({ kind, name }) => name !== '' && cancelled?.includes(`${kind} ${name}`))
-    if (isBack && !this.rules.staysCancelled) this.update(runAfter(this.header, 'comeBack'))
+    const isBack = requests.some(({ kind, name }) => name !== '' && this.header.cancelled?.includes(`${kind} ${name}`))
+    if (isBack && !this.isRefusing) this.update(runAfter(this.header, 'comeBack'))
   }
 
   /** Ends and starts the entries that are due. Returns undefined if the turn ends here, and the run's timer continues it. */
@@ -249,11 +249,16 @@ export class StoredRun {
     const { ends, awaited, activity } = checkpoint
     const { entries, batch } = this
     const { outcomes } = entries
-    const isRefusing = this.rules.staysCancelled && this.phase !== 'active'
+    const { isRefusing } = this
+    if (this.phase === 'cancelling' && this.#holdsRuns) cancelChildren(this)
+    for (const index of checkpoint.shielded ?? []) {
+      if (entries.all.get(index)?.header.isShielded === undefined) entries.amend(index, { isShielded: true })
+    }
     const mayBegin: StepFilter = ({ isShielded }) => !isRefusing || isShielded === true
     const mayGoOn = tenure !== 'leaves' && activity !== 'failing'
-    const isTold = isRefusing && this.phase !== 'cancelling'
-    entries.settle(ends, mayGoOn && !this.isCancelling && !isTold ? awaited : undefined, activity !== 'ready')
+    const isTold = isRefusing && this.isTold
+    const mayEnd = (step: Step): boolean => !isTold || step.isShielded === true
+    entries.settle(ends, mayGoOn && !this.isCancelling ? awaited : undefined, activity !== 'ready', mayEnd)
     const isOn = mayGoOn && !this.isCancelling
     if (isTold && mayGoOn) entries.cancel()
     else if (this.isCancelling && outcomes.length === 0) this.#tell(activity)
@@ -261,7 +266,7 @@ export class StoredRun {
     const isHeld = tenure === 'yields' && due.length > 0
     const starts = (isHeld ? [] : due).map(([index, step]) => {
       entries.start(index)
-      return { index, key: this.#keyOf(index), timeoutMs: step.timeoutMs ?? timeoutMs }
+      return { index, key: this.#keyOf(index), timeoutMs: step.timeoutMs ?? timeoutMs, time: step.startedAt }
     })
     if (tenure === 'leaves' || (activity === 'idle' && outcomes.length + due.length === 0)) {
       this.wake(activity === 'idle' ? entries.dueAt(awaited, mayBegin) : batch.now)
@@ -298,7 +303,8 @@ export class StoredRun {
       this.#answer({ error: toPlainError(error) })
       // A calling run that is retried gets the outcome of this run's retry.
       const kept = receipt?.parent || receipt?.isNested ? receipt : undefined
-      this.update({ failure: { message: error.message, letter }, receipt: kept, readsAtFailure: digestOfReads(this) })
+      const readsAtFailure = this.header.readsAtFailure ?? digestOfReads(this)
+      this.update({ failure: { message: error.message, letter }, receipt: kept, readsAtFailure })
       this.wake(batch.now + messageMs)
       wakeNextInQueue(this)
     }
@@ -328,9 +334,7 @@ export class StoredRun {
   /** The signal of a child's end has no value. */
   signal(name: string, text: string): void {
     const { environment, batch, address, id } = this
-    const countOf = (prefix: string): number => environment.records.count('signals', address.range(`${id}\0${prefix}`))
-    // A run never takes the signal of a child for which it has stayed, so those do not count against the others.
-    if (text !== '' && countOf('') - (name.startsWith(childSignal) ? 0 : countOf(childSignal)) >= stepsMax) {
+    if (text !== '' && environment.records.count('signals', address.range(`${id}\0`)) >= stepsMax) {
       throw actorErrors.too_large({ what: `run ${id}`, max: stepsMax, unit: 'signals that it has not taken' })
     }
     this.#signals.push({
@@ -343,20 +347,18 @@ export class StoredRun {
 
   /**
    * The method learns of it at its pending or next entries, or as cancelled-calls.ts describes, and is then left to compensate. A run
-   * that has no code to tell ends at once. With `keepsFailed` a failed run stays, and only with `alwaysCompensate` does its retry learn of it.
+   * that has no code to tell ends at once. With `keepsFailed` a failed run stays, and its retry learns of it.
    */
   cancel(keepsFailed = false): void {
     const { registry, runs } = this.environment
     const { failure, method, stepCount, sent = [] } = this.header
     const { cancellation } = this
     const type = registry.find(this.address.type)
-    const alwaysCompensates = type?.manifest.alwaysCompensate === true
-    if (keepsFailed && failure !== undefined && !alwaysCompensates) return
-    const hasWaited = stepCount > 0 || runs.hasStayed(this.address, this.id)
-    const hasCalled = alwaysCompensates && sent.length > 0
-    const hasCode = (hasWaited || hasCalled) && type?.hasMethod(method)
+    const hasWaited = stepCount > 0
+    const hasCode = (hasWaited || sent.length > 0) && type?.hasMethod(method)
     const isOver = failure === undefined ? !hasCode : !keepsFailed
     if (isOver) {
+      this.isEndedUntold = true
       this.#dropLetter()
       // The recorded reply stays that of the failure.
       if (failure !== undefined && this.header.receipt?.isNested) this.update({ receipt: undefined })
@@ -374,24 +376,22 @@ export class StoredRun {
     this.batch.afterWrite(() => runs.interrupt(this.address, this.id, cancellation, isUrgent))
   }
 
-  /** Returns false unless the run has failed. A cancelled one ends instead if it has nothing to compensate for. */
-  retry(): boolean {
-    const { failure, receipt, method, sent = [] } = this.header
+  /**
+   * Returns false unless the run has failed. A cancelled one ends instead if it has nothing to compensate for. Throws
+   * `actors.stale_retry`.
+   */
+  retry(isForced = false): boolean {
+    const { failure, receipt, sent = [] } = this.header
     if (failure === undefined) return false
+    const refusal = isForced ? undefined : refusalOfRetry(this)
+    if (refusal !== undefined) throw refusal
+    if (isForced) this.update({ readsAtFailure: undefined })
     if (this.header.callsBeforeCancel !== undefined && this.header.stepCount + sent.length === 0) {
       this.cancel()
       return true
     }
     this.#dropLetter()
     const repeatsStep = this.entries.with('failed').some(([, { kind, isSpent }]) => kind === 'step' && !isSpent)
-    // The journal cannot tell a call that undoes earlier work from one that only reports the failure.
-    if (sent.length > 0 && repeatsStep) {
-      const problem = `a retry of ${method} of actor type ${this.address.type} repeats a failed step, although a call followed it`
-      warnOnce(
-        'actors.step_failed',
-        `${problem}; put a compensating call in a step, or the run goes on as if nothing had been undone`,
-      )
-    }
     this.entries.retry()
     if (receipt !== undefined) {
       this.batch.put('receipts', this.address.key(receipt.identity), { fingerprint: receipt.fingerprint, run: this.id })
@@ -399,9 +399,15 @@ export class StoredRun {
     // Unless a step gets another outcome, the method makes these calls again. A retry may give them other arguments.
     const expected = repeatsStep ? undefined : this.header.sent?.map((call) => ({ ...call, isOrdered: false }))
     this.update({ failure: undefined, interruptions: 0, sent: expected })
-    if (this.isExclusive) this.update({ isExclusive: true, queuedAs: this.batch.nextSequence() })
+    this.queue(this.batch.nextSequence())
     this.wake(this.batch.now)
     return true
+  }
+
+  /** Has a started or retried run wait for its turn. */
+  queue(queuedAs: number): void {
+    if (this.isExclusive) this.update({ isExclusive: true, queuedAs })
+    else if (this.#holdsRuns) this.update({ queuedAs })
   }
 
   update(change: Partial<Run>): void {
@@ -430,6 +436,10 @@ export class StoredRun {
   /** Reports what no caller and no dead letter would show. */
   report(error: OrbitError): void {
     this.batch.afterWrite(() => this.environment.onFailure(this.address, this.header.method, error))
+  }
+
+  get #holdsRuns(): boolean {
+    return this.environment.shard.router.clusterVersion >= clusterVersions.heldRuns
   }
 
   get #timerKey(): Buffer {
@@ -480,14 +490,7 @@ export class StoredRun {
       const key = address.key(identity)
       if ('error' in outcome) batch.put('receipts', key, { fingerprint, ...outcome }, '', retainMs)
       else batch.put('receipts', key, { fingerprint }, outcome.result, retainMs)
-      if (parent !== undefined) {
-        const args = JSON.stringify([parent.run, parent.signal])
-        addMessage(batch, environment.records, senderOfChildEnd(this, parent), {
-          target: parent,
-          method: childMessage,
-          args,
-        })
-      }
+      if (parent !== undefined) tellParent(this, parent, outcome)
     }
     batch.afterWrite(() => environment.runs.onEnded(address, this.id, outcome))
   }
@@ -515,12 +518,15 @@ export class StoredRun {
     const { batch, address, id } = this
     const isWide = this.#change !== 'removed' && this.header.failure === undefined && this.entries.isWide
     const cached = isWide ? { sequence: this.header.sequence, entries: this.entries.all } : undefined
+    const isRemoved = this.#change === 'removed'
+    const open = isRemoved ? [] : Array.from(this.entries.all.values(), ({ header }) => header)
     batch.afterWrite(() => {
       const { wide, exclusive } = this.environment.runs
+      this.environment.runs.holdOf(address)?.onWritten(id, isRemoved ? undefined : this.header, open)
       wide.onWritten(address, id, cached)
-      exclusive.find(address)?.onWritten(id, this.header, this.#change === 'removed')
+      exclusive.find(address)?.onWritten(id, this.header, isRemoved)
     })
-    if (this.#change === 'removed') {
+    if (isRemoved) {
       if (this.#outcome !== undefined) addFinishedRun(this, this.#outcome)
       if (this.#signals.length > 0) this.#reportSignals()
       return
@@ -559,10 +565,10 @@ export function changeRuns(
     if (change.kind === 'start') {
       if (change.keepsFailed && run?.header.failure)
         throw actorErrors.run_failed({ actor: labelOf(address), run: change.run })
-      const header = { method: change.method, version: type.version, rules: type.rules.name }
+      const header = { method: change.method, version: type.version, isStarted: true as const, holders: [] }
       const created = StoredRun.create(environment, batch, address, change.run, header, change.args)
-      if (created.isExclusive) created.update({ isExclusive: true, queuedAs: created.header.sequence })
-    } else if (change.kind === 'cancel') run?.cancel(change.keepsFailed)
+      created.queue(created.header.sequence)
+    } else if (change.kind === 'cancel') run?.cancel(true)
     else if (run !== undefined) run.signal(change.name, change.value)
     else throw actorErrors.no_such_run({ actor: labelOf(address), run: change.run })
   }

@@ -2,17 +2,11 @@
 
 import type { Shard } from '@orbitkv/shard'
 import type { RunningTurn } from '../code.ts'
-import type { HostedType } from '../hosted-type.ts'
 import type { Checkpoint, RunStart } from '../journal-types.ts'
-import type { RunRules } from '../rules.ts'
 import type { Run } from '../storage/records.ts'
-import type { ChildStays } from './child-stays.ts'
 import { phaseOf, type RunPhase } from './run-states.ts'
 
 export class TurnRun {
-  readonly rules: RunRules
-  /** Whether a parent may stay for it. */
-  readonly isChild: boolean
   /** The names of its entries. */
   readonly names: string[]
   /** Its running steps. `begunMs` is absent until a step's function may have begun. */
@@ -24,8 +18,6 @@ export class TurnRun {
   holdsSteps = false
   /** Whether a cancellation has refused one of the calls that the method sent last. */
   hasRefusedCall = false
-  /** Its stays for children since the last checkpoint. */
-  stays: ChildStays | undefined
   /** How many of the times and calls since its last checkpoint are stored. */
   storedProgress = 0
   storingProgress: Promise<unknown> | undefined
@@ -33,9 +25,7 @@ export class TurnRun {
   rest: { readonly promise: Promise<boolean>; resolve(continues: boolean): void } | undefined
   #journal: RunStart | undefined
 
-  constructor(type: HostedType, header: Run, journal: RunStart) {
-    this.rules = type.rulesOfRun(header.rules)
-    this.isChild = header.receipt?.parent !== undefined
+  constructor(header: Run, journal: RunStart) {
     this.names = journal.entries.map(({ name }) => name)
     this.header = header
     this.phase = phaseOf(header)
@@ -67,11 +57,6 @@ export class TurnRun {
     const journal = this.#journal
     this.#journal = undefined
     return journal
-  }
-
-  endStays(): void {
-    this.stays?.release()
-    this.stays = undefined
   }
 
   onWritten(header: Run): void {

@@ -13,6 +13,7 @@ import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { RunSummary } from '../api/types.ts'
 import type {
+  Draws,
   Instance,
   KeyEntry,
   KeyRange,
@@ -22,7 +23,7 @@ import type {
   TurnHost,
   TurnResult,
 } from '../code.ts'
-import { digest } from '../digest.ts'
+import { randomKey } from '../digest.ts'
 import type { HostedType } from '../hosted-type.ts'
 import {
   type Checkpoint,
@@ -43,14 +44,14 @@ import type { Attempt } from './attempt.ts'
 import { CallKeys } from './call-keys.ts'
 import { originOf } from './call-origin.ts'
 import { refusesCall } from './cancelled-calls.ts'
-import { ChildStays } from './child-stays.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
+import { newestSequence } from './events.ts'
 import type { Job } from './job.ts'
 import { isSharedJob } from './job-checks.ts'
 import { CallInputs } from './key-patterns.ts'
 import { sendThroughOutages } from './outages.ts'
 import { describeRuns } from './run-reads.ts'
-import { checkRetry } from './stale-retries.ts'
+import { refusalForReads } from './stale-retries.ts'
 import { type Advance, StoredRun } from './stored-run.ts'
 import { TurnOutput } from './turn-output.ts'
 import { TurnRun } from './turn-run.ts'
@@ -82,6 +83,8 @@ export class ShardTurn implements TurnHost {
   /** How long its code may run until the next checkpoint. */
   timeoutMs: number
   isAtCheckpoint = false
+  /** The position of the actor's events when a shared turn read its state, if its job asks for that. */
+  position: number | undefined
   /** Present once the turn of a stored run has read its journal. */
   stored: TurnRun | undefined
   #attempt: Attempt
@@ -107,6 +110,8 @@ export class ShardTurn implements TurnHost {
   /** The run as this turn has left or created it, if it may have stalled. */
   #parked: Run | undefined
   #callKeys: CallKeys | undefined
+  #draws: Draws | undefined
+  #hasStoredDraws = false
 
   constructor(attempt: Attempt, type: HostedType, job: Job) {
     this.type = type
@@ -117,7 +122,7 @@ export class ShardTurn implements TurnHost {
     this.#environment = attempt.activation.environment
     this.#job = job
     this.#records = this.#environment.records
-    this.isShared = isSharedJob(type, job)
+    this.isShared = isSharedJob(type, job) || (attempt.trial !== undefined && job === attempt.job)
     this.timeoutMs = type.timeoutMs
   }
 
@@ -127,10 +132,6 @@ export class ShardTurn implements TurnHost {
 
   get isStale(): boolean {
     return this.isOutdated || this.#activation.instance !== this.#instance
-  }
-
-  get isStaying(): boolean {
-    return (this.stored?.stays?.count ?? 0) > 0
   }
 
   get isReentrant(): boolean {
@@ -178,6 +179,8 @@ export class ShardTurn implements TurnHost {
         stored,
         run,
         isShared: this.isShared || undefined,
+        trial: this.isShared ? this.#attempt.trial : undefined,
+        draws: this.#draws,
       },
       this,
     )
@@ -211,8 +214,7 @@ export class ShardTurn implements TurnHost {
    * code.
    */
   runningMs(nowMs: number): number {
-    if (this.#running?.isHeldUp === false && !this.isAtCheckpoint && !this.isStaying)
-      this.#runningMs += nowMs - this.#checkedAtMs
+    if (this.#running?.isHeldUp === false && !this.isAtCheckpoint) this.#runningMs += nowMs - this.#checkedAtMs
     this.#checkedAtMs = nowMs
     return this.#runningMs
   }
@@ -224,7 +226,6 @@ export class ShardTurn implements TurnHost {
   /** Ends the turn. `reason` is given if the code has not returned. */
   end(reason?: unknown): void {
     if (!this.#isEnded && reason !== undefined && this.stored?.rest === undefined) this.#running?.abort(reason)
-    this.stored?.stays?.release()
     this.#isEnded = true
     this.#snapshot?.close()
     this.#snapshot = undefined
@@ -285,7 +286,6 @@ export class ShardTurn implements TurnHost {
 
   async checkpoint(checkpoint: Checkpoint): Promise<Continuation | undefined> {
     this.isAtCheckpoint = true
-    this.stored?.endStays()
     try {
       for (let next = checkpoint; ; next = { ...checkpoint, ...noProgress }) {
         const continuation = await this.#passCheckpoint(next)
@@ -340,13 +340,15 @@ export class ShardTurn implements TurnHost {
     const idempotency = this.#callKeys.idempotencyOf(this.#job, call)
     const { traceparent, tracestate, traceHops } = this.#job
     const trace = { traceparent, tracestate, traceHops }
-    const request: CallRequest = { kind: 'call', ...target, method, args, idempotency, origin, ...trace }
+    const replaces = step === undefined ? undefined : this.#job.run?.stepCalls.replacedBy(step, call, idempotency!.key)
+    const guarded = replaces?.length ? { ...idempotency!, replaces } : idempotency
+    const request: CallRequest = { kind: 'call', ...target, method, args, idempotency: guarded, origin, ...trace }
     const forget = step === undefined ? undefined : this.#job.run?.stepCalls.onCall(step, call, idempotency!.key)
     this.hasCalled = true
-    if (!call.stays) this.callees.push(target)
+    this.callees.push(target)
     this.#attempt.releasePermit()
     try {
-      const result = await (call.stays ? this.#stay(request, place) : this.#send(request, call, progress))
+      const result = await this.#send(request, call, progress)
       if (result !== runMarker) this.#callKeys.onReply(target, idempotency)
       return result
     } catch (error) {
@@ -355,7 +357,7 @@ export class ShardTurn implements TurnHost {
     } finally {
       this.replyCount++
       this.#job.run?.lastCalls.onReply(place)
-      if (!call.stays) this.callees.splice(this.callees.indexOf(target), 1)
+      this.callees.splice(this.callees.indexOf(target), 1)
       if (!this.#isEnded) await this.#attempt.retakePermit()
     }
   }
@@ -391,6 +393,10 @@ export class ShardTurn implements TurnHost {
   readState(): StoredState | undefined {
     const stored = this.#environment.records.get('states', this.#activation.address.prefix)
     this.isStored = stored !== undefined
+    const { mark, onPosition } = this.#job
+    if (this.#instance === undefined)
+      this.#draws = mark?.draw?.({ seed: randomKey(), time: this.#environment.owner.now() })
+    if (onPosition && this.isShared) this.position = newestSequence(this.#environment.records, this.#activation.address)
     return stored && { version: stored.header, text: stored.text }
   }
 
@@ -400,10 +406,15 @@ export class ShardTurn implements TurnHost {
     const header = records.get('runs', address.key(this.runId()))?.header
     if (header === undefined) throw actorErrors.run_cancelled({ actor: this.#activation.label, run: this.runId() })
     const journal = readJournal(records, address, this.runId(), header)
-    this.stored = new TurnRun(this.type, header, journal)
+    this.stored = new TurnRun(header, journal)
     // A replay takes the list from the journal.
     this.hasListedConnections = journal.observations.some((one) => one.kind === 'read' && one.name === 'connections')
-    if (header.readsAtFailure !== undefined) this.#environment.runs.change(address, this.runId(), checkRetry)
+    if (header.readsAtFailure === undefined) return
+    this.#environment.runs.change(address, this.runId(), (run) => {
+      const refusal = refusalForReads(run)
+      if (refusal !== undefined) throw refusal
+      run.update({ readsAtFailure: undefined })
+    })
   }
 
   /** Of the calls that a run sends together, only the first has `progress`. */
@@ -413,6 +424,11 @@ export class ShardTurn implements TurnHost {
     if (stored !== undefined && stored.phase !== 'active' && call.step === undefined) {
       const checked = loadAndRun(shard, () => this.#checkCancelled(request, call, progress !== undefined))
       if (checked !== undefined) await checked
+    }
+    if (call.hasDrawn && !this.#hasStoredDraws) {
+      const marked = loadAndRun(shard, () => this.#isEnded || this.#attempt.markNow())
+      if (marked instanceof Promise) await marked
+      this.#hasStoredDraws = true
     }
     if (progress !== undefined) {
       this.#run.storingProgress = new Promise((resolve) =>
@@ -440,18 +456,6 @@ export class ShardTurn implements TurnHost {
     if (refusal !== undefined) throw refusal
   }
 
-  /** A retry of this run tries each failed child again, so each has a place of its own among the last calls. */
-  #stay(request: CallRequest, place: string): Promise<string> {
-    if (this.#run.phase === 'cancelling') return Promise.resolve(runMarker)
-    // A wait would give the code after the child a timeout of its own.
-    this.#runningMs = 0
-    this.#run.stays ??= new ChildStays(this.#activation, this.type.timeoutMs)
-    return this.#run.stays.stay(request).catch((error: unknown) => {
-      this.#job.run?.lastCalls.onCall(`${place} ${request.idempotency!.key}`, digest(request.idempotency!.key))
-      throw error
-    })
-  }
-
   /** Ends the attempt. The method of a wide run rests instead of ending with it. */
   #park(parked: Parked, { mayStall }: Checkpoint): void {
     const { address, owner } = this.#activation
@@ -467,7 +471,9 @@ export class ShardTurn implements TurnHost {
   #storeProgress({ times, sent }: Progress): void {
     this.#enter()
     if (times.length + sent.length === this.#run.storedProgress) return
-    this.#environment.runs.change(this.#activation.address, this.runId(), (run) => run.update({ times, sent }))
+    this.#environment.runs.change(this.#activation.address, this.runId(), (run) =>
+      run.update({ times, sent, queuedAs: undefined }),
+    )
     this.#run.storedProgress = times.length + sent.length
   }
 
@@ -477,7 +483,7 @@ export class ShardTurn implements TurnHost {
     if (written?.isHeld && this.#run.steps.size === 0) written = await this.#yield(checkpoint, written)
     if (written?.hasLastAttempt && this.#run.steps.size === 0) written = await this.#startLast(checkpoint, written)
     if (written === undefined) return undefined
-    const { steps, rules } = this.#run
+    const { steps } = this.#run
     const { outcomes, starts, isAlone, dueAt } = written
     const mayUnlock = steps.size === 0 && !written.hasLastAttempt
     for (const { index, timeoutMs } of starts) steps.set(index, { timeoutMs })
@@ -489,7 +495,7 @@ export class ShardTurn implements TurnHost {
       // A step may act outside, so its start must be committed. Meanwhile other calls have their turn.
       if (mayUnlock) this.suspend()
       if (!written.isCommitted) await shard.commit()
-      if (mayUnlock) await this.resume(rules.yieldsToCalls)
+      if (mayUnlock) await this.resume(true)
     }
     return loadAndRun(shard, () => {
       this.#enter()
@@ -525,7 +531,7 @@ export class ShardTurn implements TurnHost {
     this.suspend()
     // Other calls have as long as during the commit of any other start.
     if (starts.length > 0) await this.#environment.shard.commit()
-    await this.resume(this.#run.rules.yieldsToCalls)
+    await this.resume(true)
     const activity = outcomes.length > 0 ? 'ready' : checkpoint.activity
     const next = await this.#write({ ...checkpoint, ...noProgress, activity }, false)
     return next && { ...next, outcomes: [...outcomes, ...next.outcomes] }
@@ -534,6 +540,7 @@ export class ShardTurn implements TurnHost {
   /** Resolves to undefined if the run is parked. */
   async #write(checkpoint: Checkpoint, mayYield: boolean): Promise<Advance | undefined> {
     const { requests } = checkpoint
+    if (!this.isRun && this.#callKeys !== undefined) checkpoint = this.#callKeys.withPlainKeys(checkpoint)
     const written = await loadAndRun(this.#environment.shard, () => {
       this.#enter()
       if (this.#attempt.isAborted) throw this.#ended

@@ -14,6 +14,7 @@ import type { Run } from '../storage/records.ts'
 import type { Attempt } from './attempt.ts'
 import { addChanges, deleteActor } from './effects.ts'
 import type { Environment } from './environment.ts'
+import { newestSequence } from './events.ts'
 import type { Guard, Job } from './job.ts'
 import { isCancelledWithoutEntry } from './run-states.ts'
 import { type Advance, StoredRun } from './stored-run.ts'
@@ -43,12 +44,16 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: ShardTurn | undef
   const recorded = (turn?.wasSuspended || turn?.isShared) && !guard?.isOwnWork ? guard?.find() : undefined
   if (recorded !== undefined) return resultOf(recorded)
   const isRead = state === undefined && effects === undefined && !deletesActor && !turn?.hasCalled
+  for (const { kind, run } of effects?.runs ?? [])
+    if (kind === 'cancel') attempt.activation.hold?.assertCancels(attempt, run)
   const batch = batchOf(environment, job)
   const run = job.run && StoredRun.find(environment, batch, attempt.activation.address, job.run.id)
   if (run !== undefined && isCancelledWithoutEntry(run.header)) throw run.cancellation
   if (!(isRead && attempt.isOnlyCopy)) guard?.recordResult(batch, result, isRead)
   else if (guard !== undefined) environment.order.onUnrecorded(guard.identity)
+  const position = job.onPosition && (turn?.position ?? newestSequence(environment.records, attempt.activation.address))
   write(attempt, batch, turn, outcome)
+  if (position !== undefined) job.onPosition!(batch.lastEvent ?? position)
   turn?.acknowledgeCalls()
   if (outcome.dropped !== undefined) {
     const { address, label: actor } = attempt.activation
@@ -63,7 +68,7 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: ShardTurn | undef
 
 /**
  * Writes a checkpoint, and returns how the turn goes on. The first checkpoint of a call, message or reminder ends that
- * job, and stores a run in its place. With `mayYield`, a strict run starts no step while a call waits.
+ * job, and stores a run in its place. With `mayYield`, a run starts no step while a call waits.
  */
 export function writeCheckpoint(
   attempt: Attempt,
@@ -92,7 +97,7 @@ export function writeCheckpoint(
   }
   // Between its steps, a run moves to a new module, and lets its shard stop.
   const mustLeave = activation.owner.isDraining || (turn.checkpoints > 0 && turn.isOutdated)
-  const yields = mayYield && run.rules.yieldsToCalls && activation.mailbox.waiters.length > 0
+  const yields = mayYield && activation.mailbox.waiters.length > 0
   const tenure = job.run === undefined ? 'leaves' : mustLeave ? 'finishes' : yields ? 'yields' : 'stays'
   run.append(checkpoint)
   if (checkpoint.ends.some(({ outcome }) => 'error' in outcome)) run.repeatCalls(job.run!.lastCalls.keys)
@@ -100,6 +105,8 @@ export function writeCheckpoint(
   const continuation = run.advance(checkpoint, tenure, turn.type.timeoutMs)
   write(attempt, batch, turn, checkpoint.changes)
   turn.stored?.onWritten(run.header)
+  for (const { index } of continuation?.starts ?? [])
+    job.run?.stepCalls.onStart(index, run.entries.all.get(index)!.header)
   if (job.run && continuation?.hasLastAttempt) job.run.unbegun = continuation.starts.map(({ index }) => index)
   // Otherwise a step or a reply that this checkpoint does not have may still need its nested calls.
   if (checkpoint.activity === 'idle' && !run.entries.hasFailures) turn.acknowledgeCalls()
@@ -107,15 +114,15 @@ export function writeCheckpoint(
 }
 
 /** Ends the attempt's call, message or reminder, and stores a run in its place. */
-export function createRun(attempt: Attempt, batch: Batch, { version, rules }: HostedType, seed: string): StoredRun {
+export function createRun(attempt: Attempt, batch: Batch, { version }: HostedType, seed: string): StoredRun {
   const { activation, job, runId } = attempt
   const { guard, method, args, caller, connection } = job
-  const { parent, isCancelled, holders } = job.origin ?? {}
+  const { parent, isCancelled, holders = [] } = job.origin ?? {}
   if (parent !== undefined && isCancelled) throw actorErrors.run_cancelled({ actor: labelOf(parent), run: parent.run })
   const receipt = guard?.recordRun?.(batch, runId)
   if (receipt === undefined) guard?.recordResult(batch, '')
   const isExclusive = attempt.place !== undefined || undefined
-  const header = { method, version, rules: rules.name, caller, connection, receipt, seed, holders, isExclusive }
+  const header = { method, version, caller, connection, receipt, seed, holders, isExclusive }
   return StoredRun.create(activation.environment, batch, activation.address, runId, header, args)
 }
 
@@ -161,8 +168,8 @@ function write(attempt: Attempt, batch: Batch, turn: ShardTurn | undefined, chan
   for (const { name, to } of effects?.events ?? []) {
     if (name === disconnectEvent) environment.onDismissed(address, to!)
   }
-  for (const [name, change, mayFinish] of effects?.reminders ?? []) {
-    if (change === null && !mayFinish) activation.onReminderCancelled(name, attempt)
+  for (const [name, change] of effects?.reminders ?? []) {
+    if (change === null) activation.onReminderCancelled(name, attempt)
   }
   if (!deletesActor) return
   activation.isActive = false

@@ -29,6 +29,8 @@ const empty = new Uint8Array(0)
 export class Batch {
   /** Stored with each message, reminder and run that the batch adds. */
   trace: Trace | undefined
+  /** The sequence number of the last event that it adds. */
+  lastEvent: number | undefined
   readonly #target: BatchTarget
   readonly #changes: Change[] = []
   /** Pending timer changes by key. If a timer is set twice, the last change wins. */

@@ -48,7 +48,6 @@ export function readJournal(records: Records, address: ActorAddress, id: string,
   return {
     id,
     version: run.version,
-    rules: run.rules,
     seed: run.seed ?? digest(`${labelOf(address)} ${id} ${run.sequence} ${run.startedAt}`),
     entries,
     observations: earlier === 0 ? later : [...fromFormat4(records.range('observations', range), earlier), ...later],

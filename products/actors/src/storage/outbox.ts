@@ -16,5 +16,7 @@ export function addMessage(
   const peer = peerSuffix(target)
   batch.put('outbox', sender.key(peer, sequence), { method, time: batch.now, trace: batch.trace }, args)
   const timerKey = sender.key(channelTag + peer)
-  if (!records.has('timers', timerKey)) batch.setTimer(timerKey, { dueAt: batch.now, delays: 0 })
+  const timer = records.get('timers', timerKey)?.header
+  if (timer === undefined || timer.tried !== undefined)
+    batch.setTimer(timerKey, { delays: 0, ...timer, dueAt: batch.now })
 }

@@ -10,10 +10,9 @@ import type { PlainError } from '@orbitkv/routing'
 import type { ShardOwner } from '@orbitkv/store'
 import { bytesMarker } from '../api/bytes.ts'
 import type { FoundRun, RunName, RunSummary, StepInfo } from '../api/types.ts'
-import { disconnectEvent } from '../code.ts'
+import { type Draws, disconnectEvent } from '../code.ts'
 import type { SentCall } from '../journal-types.ts'
 import type { Outcome, Parent, Trace } from '../protocol.ts'
-import type { RulesName } from '../rules.ts'
 import { keyspaces } from './keys.ts'
 
 /**
@@ -33,6 +32,9 @@ export interface Timer {
   readonly run?: string
   /** Set while an attempt to fire the reminder is in progress, so that a new leader counts that attempt as failed. */
   readonly isRunning?: true
+  readonly draws?: Draws | undefined
+  /** `DeliverReply.tried`, while the first message of a channel waits for a run. A new message makes the timer due. */
+  readonly tried?: number | undefined
 }
 
 export interface Reminder {
@@ -55,11 +57,13 @@ export interface Run {
   readonly sequence: number
   readonly method: string
   readonly version: number
-  /** Absent if a release before 0.8.0 began the run. */
-  readonly rules?: RulesName | undefined
+  /** A run without `strict` is of an earlier release, and may compensate in ordinary steps. */
+  readonly rules?: 'strict' | 'wait' | 'default' | undefined
+  /** `ctx.start` has begun it, so it may overlap other runs of its method. */
+  readonly isStarted?: true | undefined
   /** The run has a place in its actor's queue of exclusive methods, even if its method is no longer listed. */
   readonly isExclusive?: true | undefined
-  /** Orders it in that queue, from its start or retry until its next checkpoint. */
+  /** Orders it among the runs that wait for their turn, from its start or retry until its next checkpoint or call. */
   readonly queuedAs?: number | undefined
   /** The `sequence` of its parent, until this queued child begins. See runtime/queued-children.ts. */
   readonly parentSequence?: number | undefined
@@ -122,6 +126,8 @@ export interface Step extends Omit<StepInfo, 'error' | 'preview'> {
   readonly isOnce?: boolean | undefined
   /** A cancellation waits for the end of this step. */
   readonly isShielded?: true | undefined
+  /** For the wait of a cancelled run: how far its child has followed. See runtime/children.ts. */
+  readonly child?: 'cancelling' | 'cancelled' | undefined
   readonly timeoutMs?: number | undefined
   readonly retryDelayMs?: number | undefined
   /** A cancellation has interrupted this step, which runs at most once. */
@@ -143,7 +149,14 @@ export interface Headers {
    * For one sender: the sequence number of the last processed message, the number of failed attempts of the next one,
    * and whether an attempt is in progress.
    */
-  readonly inbox: { readonly sequence: number; readonly attempts: number; readonly isRunning?: true }
+  readonly inbox: {
+    readonly sequence: number
+    readonly attempts: number
+    readonly isRunning?: true | undefined
+    readonly draws?: Draws | undefined
+    /** The later messages that have overtaken the next one. */
+    readonly passed?: readonly number[] | undefined
+  }
   readonly receipts: {
     readonly fingerprint: string
     readonly error?: PlainError

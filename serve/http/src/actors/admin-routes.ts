@@ -95,9 +95,10 @@ export function runRoutes(gateway: ActorGateway): Route[] {
   async function change(
     request: Parameters<typeof callOptionsOf>[0],
     action: Parameters<ActorGateway['manageRun']>[1],
+    force = false,
   ): Promise<{ json: { found: boolean } }> {
     authorized(request, 'orbit.actor', 'write')
-    return { json: { found: await gateway.manageRun(runOf(request, 'del'), action, callOptionsOf(request)) } }
+    return { json: { found: await gateway.manageRun(runOf(request, 'del'), action, callOptionsOf(request), force) } }
   }
   const filter = {
     type: optionalText,
@@ -171,6 +172,13 @@ export function runRoutes(gateway: ActorGateway): Route[] {
       name: 'retryRun',
       summary: 'Continue a failed run',
       handle: (request) => change(request, 'retry'),
+    }),
+    route({
+      ...changing,
+      path: `${path}/force-retry`,
+      name: 'forceRetryOfRun',
+      summary: 'Continue a failed run even if that may repeat or contradict other work',
+      handle: (request) => change(request, 'retry', true),
     }),
   ]
 }

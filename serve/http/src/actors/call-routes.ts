@@ -3,13 +3,16 @@
  * guards each of them.
  */
 
+import { hash } from 'node:crypto'
 import { currentRequest, recordedKeyBytesMax } from '@orbitkv/access'
 import { type ActorGateway, actorErrors, type EventStep, isLoginRefusal, packBytes, unpackBytes } from '@orbitkv/actors'
 import { hasCode, messageOf } from '@orbitkv/base'
+import type { RequestHead } from '@orbitkv/wire'
 import * as v from 'valibot'
 import * as fields from '../fields.ts'
 import { percentDecode } from '../input.ts'
 import { type ApiRequest, type EventSource, type Route, route, type ServerEvent } from '../route.ts'
+import { streamsRoute } from '../routes/streams.ts'
 import {
   args,
   authorized,
@@ -63,12 +66,21 @@ export function callRoutes(gateway: ActorGateway): Route[] {
       path: '/v1/actors/{type}/{id}/{method}',
       name: 'callActor',
       summary: 'Call a method of an actor',
-      reply: v.object({ result: v.optional(v.unknown()), bytes }),
+      reply: v.object({ result: v.optional(v.unknown()), position: v.optional(v.string()), bytes }),
       async handle(request) {
         const { type, id } = authorized(request, 'orbit.actor', 'write')
         const method = methodOf(request)
-        const result = await gateway.call(type, id, method, unpackBytes(request.body).args, callOptionsOf(request))
-        return { json: packBytes({ result }) }
+        const options = callOptionsOf(request)
+        let position: string | undefined
+        const onPosition = options.connection === undefined ? undefined : (id: string) => (position = id)
+        const result = await gateway.call(
+          type,
+          id,
+          method,
+          unpackBytes(request.body).args,
+          onPosition ? { ...options, onPosition } : options,
+        )
+        return { json: packBytes(position === undefined ? { result } : { result, position }) }
       },
     }),
     route({
@@ -98,6 +110,33 @@ export function callRoutes(gateway: ActorGateway): Route[] {
       },
     }),
   ]
+}
+
+export const loginRoute: Route = route({
+  method: 'GET',
+  path: '/v1/actor-login',
+  name: 'actorLogin',
+  summary: 'Give a page a digest of its cookies, by which it notices a login or logout',
+  reply: v.object({ cookies: v.string() }),
+  handle({ caller, replyHeaders }) {
+    const { cookie = '' } = JSON.parse(caller.visitor?.headersText ?? '{}')
+    replyHeaders['cache-control'] = 'no-store'
+    return { json: { cookies: hash('sha256', cookie, 'base64url').slice(0, 16) } }
+  },
+})
+
+/** Like `/v1/streams`, but for one type and under its path, which an application's middleware may guard. */
+export const typeStreamsRoute: Route = {
+  ...streamsRoute,
+  path: '/v1/actors/{type}/streams',
+  name: 'actorStreams',
+  summary: 'Follow several actors of one type in one stream',
+  handle(request) {
+    const prefix = `/v1/actors/${textOf(request, 'type')}/`
+    const { requests } = request.body as { requests: RequestHead[] }
+    if (requests.every(([, url]) => url.startsWith(prefix))) return streamsRoute.handle(request)
+    throw actorErrors.bad_argument({ name: 'requests', expected: `paths that begin with ${prefix}` })
+  },
 }
 
 /** Also names the method in the request's record. */

@@ -16,20 +16,19 @@ import * as v from 'valibot'
 import { Caller } from '../access.ts'
 import { toResponse } from '../api.ts'
 import { httpConfig } from '../config.ts'
-import { Dispatcher, refusal } from '../dispatcher.ts'
+import { Dispatcher, pathOf, refusal } from '../dispatcher.ts'
 import { httpErrors, type Statuses } from '../errors.ts'
-import { parseJson } from '../input.ts'
 import { corsHeaders, isCrossOrigin, preflightHeaders } from '../origins.ts'
 import { type Route, route } from '../route.ts'
-import { streamsRoute } from '../routes/streams.ts'
 import { Sockets, senderOf } from '../sockets.ts'
 import { Visitor } from '../visitor.ts'
-import { callRoutes, followRoutes } from './call-routes.ts'
-import { mustReconnect, repeatsHandshakes, type StreamHead } from './renewal.ts'
+import { callRoutes, followRoutes, loginRoute, typeStreamsRoute } from './call-routes.ts'
+import { PathGuard } from './path-guard.ts'
 import { textOf } from './requests.ts'
 import {
   claimUpgrade,
   type Handshake,
+  probeOf,
   refuseUpgrade,
   repeatHandshake,
   routeUpgrade,
@@ -72,8 +71,11 @@ const bodyBytesMax = 8 * MiB
 const loginMs = minute
 /** How long calls may keep the WebSocket of a stopped mount open. Its client gets no events until it closes. */
 const drainMsMax = 5 * second
-const subscriptionPath = /^(GET .*\/events|PUT .*\/connection|POST \/v1\/streams)(\?|$)/
-const routePath = /\/v1\/(?:(?:actors|webhooks)\/.*|(?:cluster|streams)(?:\?.*)?)$/
+const subscriptionPath = /^(GET .*\/events|PUT .*\/connection|POST \/v1\/actors\/[^/]+\/streams)(\?|$)/
+const routePath = /\/v1\/(?:(?:actors|webhooks)\/.*|(?:cluster|actor-login)(?:\?.*)?)$/
+
+/** The guard of each WebSocket. */
+const guards = new WeakMap<Visitor, PathGuard>()
 
 export function mountActors(
   gateway: ActorGateway,
@@ -85,9 +87,8 @@ export function mountActors(
   const limits = httpConfig.parse({ allowedOrigins: allowedOrigins.join(), bodyBytesMax })
   // When a mount has closed, a client that tries again reaches the next instance.
   const statuses = stopping && { 503: ['actors.closed'] }
-  const routes = routesOf(gateway, types.map(typeNameOf), statuses)
   // With `openActors`, middleware may guard each actor's own path, which a shared stream would bypass.
-  if (stopping !== undefined) routes.push(streamsRoute)
+  const routes = routesOf(gateway, types.map(typeNameOf), statuses, stopping ? [typeStreamsRoute] : [])
   const dispatcher = new Dispatcher(routes, { clock, onError })
   const sockets = new Sockets({ ...limits, clock, dispatcher, isReady: () => true })
   const rights = ['orbit.actor', 'orbit.watch'].map((name) => ({ name, classes: [], isOpen: false }))
@@ -105,7 +106,7 @@ export function mountActors(
   })
   if (stopping?.aborted) dispatcher.closeStreams()
 
-  function admit(headers: IncomingHttpHeaders, visitor = new Visitor(headers, 'application')): Caller {
+  function admit(headers: IncomingHttpHeaders, visitor: Visitor): Caller {
     if (isCrossOrigin(headers) && !allowedOrigins.includes(headers.origin ?? '')) throw httpErrors.cross_origin()
     return new Caller(access, clock, { headers, socket: {}, visitor }, grant)
   }
@@ -122,16 +123,18 @@ export function mountActors(
     }
     const url = routePath.exec(pathname + search)?.[0] ?? '/'
     let caller: Caller | undefined
-    let body: Promise<Buffer> | undefined
     const ended = new AbortController()
     const outgoing = await dispatcher.dispatch({
       method,
       url,
       href,
       headers,
-      // `onRequest` judges its senders itself, and may be the target of a link.
-      login: { caller: () => (caller ??= admit(url.startsWith('/v1/webhooks/') ? {} : headers)) },
-      readBody: () => (body = readBody(request)),
+      // A webhook may be the target of a link. `authenticate` then gets no cookies, as for any other origin.
+      login: {
+        caller: () =>
+          (caller ??= admit(url.startsWith('/v1/webhooks/') ? {} : headers, new Visitor(headers, 'application'))),
+      },
+      readBody: () => readBody(request),
       onClose(end) {
         if (signal.aborted) end()
         for (const source of [signal, ended.signal]) source.addEventListener('abort', end)
@@ -144,12 +147,8 @@ export function mountActors(
     if (outgoing.events !== undefined) outgoing.headers['cache-control'] = 'no-store, no-transform'
     if (outgoing.events === undefined || method === 'HEAD') ended.abort()
     else if (hasLogin(headers) && subscriptionPath.test(`${method} ${url}`)) {
-      const streams: StreamHead[] =
-        body === undefined ? [[method, url, headers]] : Object(parseJson(await body)).requests
       // Only a new request passes the middleware again. The client resumes from its position.
-      const timer = clock.after(loginMs, () => {
-        if (mustReconnect(types, streams)) ended.abort()
-      })
+      const timer = clock.after(loginMs, () => ended.abort())
       ended.signal.addEventListener('abort', () => timer.cancel())
     }
     return toResponse(outgoing, method === 'HEAD', () => ended.abort())
@@ -160,8 +159,8 @@ export function mountActors(
     const { request, url, socket, head, onRenewed } = handshake
     try {
       // A login may exempt webhooks or a public type, and their URLs can end like that of the socket.
-      if (routePath.test(url) || url.includes('?')) throw httpErrors.no_such_route()
-      const shown = senderOf({ headers, socket: {} }).headers
+      if (!handshake.isProbe && (routePath.test(url) || url.includes('?'))) throw httpErrors.no_such_route()
+      const shown = handshake.isProbe ? headers : senderOf({ headers, socket: {} }).headers
       if (onRenewed !== undefined) {
         onRenewed(shown)
         return new Response(null, { status: 204 })
@@ -175,7 +174,10 @@ export function mountActors(
       const client = access.clients.open('http', { host, port }, () => socket.destroy())
       socket.once('close', () => client.close())
       sockets.accept(request, Object.assign(socket, { client }), { caller: () => caller }, head)
-      if (hasLogin(handshake.sent) && repeatsHandshakes(types)) watchLogin(handshake, visitor)
+      const probe = (method: string, path: string): Promise<boolean> =>
+        new Promise((resolve) => routeHandshake(probeOf(handshake, method, path, resolve)))
+      guards.set(visitor, new PathGuard(probe))
+      if (hasLogin(handshake.sent)) watchLogin(handshake, visitor)
       return new Response(null, { status: 204 })
     } catch (error) {
       const { status, body } = refusal(dispatcher.describe(error))
@@ -187,6 +189,7 @@ export function mountActors(
   function watchLogin(handshake: Handshake, visitor: Visitor): void {
     const repeat = (): void => {
       timer = clock.after(loginMs, repeat)
+      guards.get(visitor)?.forget()
       routeHandshake(repeatHandshake(handshake, (headers) => visitor.renew(headers)))
     }
     let timer = clock.after(loginMs, repeat)
@@ -236,14 +239,22 @@ function headerValueOf(text: string): string {
   return Buffer.from(text.replace(/[\0\r\n]/g, ' ')).toString('latin1')
 }
 
-function routesOf(gateway: ActorGateway, types: readonly string[], statuses?: Statuses): Route[] {
+function routesOf(
+  gateway: ActorGateway,
+  types: readonly string[],
+  statuses: Statuses | undefined,
+  more: readonly Route[],
+): Route[] {
   const restricted = (open: Route): Route => ({
     ...open,
     statuses: { ...open.statuses, ...statuses },
     handle(request) {
       const type = textOf(request, 'type')
       if (!types.includes(type)) throw actorErrors.unknown_type({ type: typeNameOf(type) })
-      return open.handle(request)
+      const { visitor } = request.caller
+      const path = pathOf(request.url.slice(request.url.indexOf('/v1/')))
+      const checked = visitor && guards.get(visitor)?.check(open.method, path)
+      return checked === undefined ? open.handle(request) : checked.then(() => open.handle(request))
     },
   })
   const discovery = route({
@@ -255,7 +266,7 @@ function routesOf(gateway: ActorGateway, types: readonly string[], statuses?: St
     handle: () => ({ json: { nodes: [], slots: [], clusterVersion: clusterVersionMax } }),
   })
   const routes = [...callRoutes(gateway), ...followRoutes(gateway), ...webhookRoutes(gateway, 'application')]
-  return [discovery, ...routes.map(restricted)]
+  return [discovery, loginRoute, ...[...routes, ...more].map(restricted)]
 }
 
 async function readBody({ body, bodyUsed, headers }: Request): Promise<Buffer> {

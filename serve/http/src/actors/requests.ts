@@ -8,7 +8,7 @@ import { actorErrors, actorLimits, type GatewayCallOptions, type SenderOptions }
 import * as v from 'valibot'
 import type { Statuses } from '../errors.ts'
 import * as fields from '../fields.ts'
-import type { ApiRequest } from '../route.ts'
+import type { ApiRequest, Route } from '../route.ts'
 import { deadlineHelp, idempotencyOf } from '../routes/common.ts'
 
 const codes = (...names: string[]): string[] => names.map((name) => `actors.${name}`)
@@ -25,7 +25,19 @@ export const statuses: Statuses = {
     'bad_migration',
     'cancelled',
     'still_hosted',
-  ).concat(codes('run_cancelled', 'run_exists', 'no_such_run', 'still_running', 'diverged')),
+  ).concat(
+    codes(
+      'run_cancelled',
+      'run_exists',
+      'no_such_run',
+      'still_running',
+      'diverged',
+      'run_failed',
+      'stale_retry',
+      'cancel_too_late',
+      'compensation_refused',
+    ),
+  ),
   410: codes('events_expired'),
   413: codes('too_large'),
   422: codes(
@@ -63,11 +75,22 @@ export function authorized(request: ApiRequest, command: string, use: 'read' | '
   return { type, id }
 }
 
+/** Such routes skip an actor's own hooks, so a token needs a right of its own for them. */
+export function inspecting(routes: readonly Route[]): Route[] {
+  return routes.map((open) => ({
+    ...open,
+    handle(request) {
+      if (request.caller.hasToken) request.caller.authorize('orbit.inspect')
+      return open.handle(request)
+    },
+  }))
+}
+
 export function callOptionsOf(request: ApiRequest & Parameters<typeof idempotencyOf>[0]): GatewayCallOptions {
   const { timeout, ack } = request.query
   const idempotency = idempotencyOf(request)
   const after = request.headers['orbit-after']
-  const { credentials, user, connection, visitor } = senderOf(request)
+  const { credentials, user, connection, visitor, isVisitor } = senderOf(request)
   return {
     timeout,
     ack,
@@ -81,6 +104,7 @@ export function callOptionsOf(request: ApiRequest & Parameters<typeof idempotenc
     user,
     connection,
     visitor,
+    isVisitor,
     requestJob: request.job,
   }
 }
@@ -93,7 +117,13 @@ export function senderOf({ caller, headers }: ApiRequest): SenderOptions {
   // Pass no user for a token. A token's user is the application server that issued it, not the end user.
   const user = caller.hasToken ? undefined : caller.user.name
   try {
-    return { credentials: credentials && decodeURIComponent(credentials), user, connection, visitor: caller.visitor }
+    return {
+      credentials: credentials && decodeURIComponent(credentials),
+      user,
+      connection,
+      visitor: caller.visitor,
+      isVisitor: caller.hasToken,
+    }
   } catch (error) {
     throw actorErrors.bad_argument({ name: 'Orbit-Credentials', expected: 'percent-encoded UTF-8' }, error)
   }

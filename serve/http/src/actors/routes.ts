@@ -8,13 +8,14 @@ import * as v from 'valibot'
 import * as fields from '../fields.ts'
 import { type ApiRequest, type Route, route } from '../route.ts'
 import { deadLetterRoutes, deploymentRoutes, runRoutes } from './admin-routes.ts'
-import { callRoutes, followRoutes } from './call-routes.ts'
+import { callRoutes, followRoutes, loginRoute, typeStreamsRoute } from './call-routes.ts'
 import {
   args,
   authorized,
   bytes,
   callOptionsOf,
   idempotencyHeader,
+  inspecting,
   keyOf,
   names,
   optionalText,
@@ -30,27 +31,32 @@ const pageOf = <Row extends v.GenericSchema>(row: Row) => v.object({ actors: v.a
 
 export function actorRoutes(gateway: ActorGateway, { reload }: { reload(): Promise<TypeInfo[]> }): Route[] {
   return [
-    ...typeRoutes(gateway),
-    ...instanceRoutes(gateway),
+    typesRoute(gateway),
+    ...inspecting([...typeRoutes(gateway), ...instanceRoutes(gateway)]),
     ...callRoutes(gateway),
     ...followRoutes(gateway),
-    ...deadLetterRoutes(gateway),
+    loginRoute,
+    typeStreamsRoute,
+    ...inspecting(deadLetterRoutes(gateway)),
     ...webhookRoutes(gateway, 'server'),
-    ...runRoutes(gateway),
+    ...inspecting(runRoutes(gateway)),
     ...deploymentRoutes(gateway, reload),
   ]
 }
 
+function typesRoute(gateway: ActorGateway): Route {
+  return route({
+    method: 'GET',
+    path: '/v1/actors',
+    name: 'listActorTypes',
+    summary: 'List the actor types with their methods and views',
+    reply: typesReply,
+    handle: async () => ({ json: { types: await gateway.types() } }),
+  })
+}
+
 function typeRoutes(gateway: ActorGateway): Route[] {
   return [
-    route({
-      method: 'GET',
-      path: '/v1/actors',
-      name: 'listActorTypes',
-      summary: 'List the actor types with their methods and views',
-      reply: typesReply,
-      handle: async () => ({ json: { types: await gateway.types() } }),
-    }),
     route({
       method: 'GET',
       path: '/v1/actors/{type}',

@@ -26,6 +26,8 @@ export interface Handshake {
   readonly sent: IncomingHttpHeaders
   /** Whether the application has called the handler's `upgrade` itself. */
   readonly isChosen: boolean
+  /** Whether it stands for a request that an open socket carries. */
+  readonly isProbe?: true
   /** Present if the handshake of an open socket is repeated. It gets the headers that the middleware has left. */
   readonly onRenewed?: (headers: IncomingHttpHeaders) => void
 }
@@ -56,7 +58,7 @@ export function routeUpgrade(
     waiting.get(tickets.get(request)!)?.listeners.add(listener)
     return
   }
-  if (!url.endsWith(socketPath)) {
+  if (!url.endsWith(socketPath) && !handshake.isProbe) {
     // Other upgrades are the application's. If it has no listener for them, Node would have made them ordinary requests.
     const listeners = server?.listeners('upgrade') ?? []
     const isUnheard = listeners.length === 1 || listeners.every((one) => upgradeListeners.has(one))
@@ -100,6 +102,21 @@ export function repeatHandshake(first: Handshake, onRenewed: (headers: IncomingH
   request.push(null)
   const socket = new PassThrough().once('close', () => first.socket.destroy())
   return { ...first, request, socket, onRenewed }
+}
+
+/** Returns a request that a socket carries as an HTTP request without a body. `onEnd` learns whether it has reached the handler. */
+export function probeOf(
+  first: Handshake,
+  method: string,
+  path: string,
+  onEnd: (isAllowed: boolean) => void,
+): Handshake {
+  // No route takes this parameter, so a probe that has lost its ticket runs nothing.
+  const url = `${first.url.slice(0, -socketPath.length)}${path}?probe`
+  const sent = Object.entries(first.sent).filter(([name]) => !/^(upgrade|connection|sec-websocket-.*)$/.test(name))
+  const probe = repeatHandshake({ ...first, url, sent: Object.fromEntries(sent) }, () => onEnd(true))
+  Object.assign(probe.request, { method, upgrade: false })
+  return { ...probe, isProbe: true, socket: new PassThrough().once('close', () => onEnd(false)) }
 }
 
 /** Gives the connection back to the server, which reads the request again without its offer, and then its body. */

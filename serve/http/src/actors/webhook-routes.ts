@@ -2,7 +2,7 @@
 
 import { type ActorGateway, actorErrors } from '@orbitkv/actors'
 import { type Route, rawBody, route } from '../route.ts'
-import { authorized, statuses } from './requests.ts'
+import { authorized, senderOf, statuses } from './requests.ts'
 
 const methods = ['GET', 'PUT', 'POST', 'DELETE'] as const
 /** These describe one transfer, which the server does itself. */
@@ -35,7 +35,8 @@ export function webhookRoutes(gateway: ActorGateway, place: 'server' | 'applicat
         const headers = Object.entries(request.headers).flatMap(([name, value]): [string, string][] =>
           hidden.includes(name) ? [] : [[name, String(value)]],
         )
-        const response = await gateway.request(type, id, { method, url, headers, body }, request.job)
+        const sender = { ...senderOf(request), connection: undefined, requestJob: request.job }
+        const response = await gateway.request(type, id, { method, url, headers, body }, sender)
         for (const [name, value] of response.headers) if (!transferHeaders.includes(name)) replyHeaders[name] = value
         if (place === 'server') replyHeaders['content-security-policy'] = 'sandbox'
         return { status: response.status, bytes: response.body.length === 0 ? null : response.body }

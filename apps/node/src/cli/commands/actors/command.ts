@@ -58,6 +58,7 @@ export const actorsCommand: Command = {
     { name: 'status', kind: 'text', value: 'STATUS', help: '`runs`: running, waiting, failed, done or cancelled.' },
     { name: 'older-than', kind: 'duration', value: 'TIME', help: '`runs`: only those that started this long ago.' },
     { name: 'all', kind: 'switch', help: '`resend`, `drop`: every dead letter of TYPE, or of TYPE and ID.' },
+    { name: 'force', kind: 'switch', help: '`retry`: even if that may repeat or contradict other work.' },
     { name: 'local', kind: 'switch', help: '`reload`: only the node of --url.' },
     { name: 'at', kind: 'text', value: 'TIME', help: '`inspect`: a past time, such as 2026-01-31T12:00:00Z.' },
     {

@@ -1,7 +1,7 @@
 /** The repair and deployment actions of `orbit actors`: dead letters, reloading and purging. */
 
 import { type Actors, actorErrors, type StoredDeadLetter, type TypeInfo } from '@orbitkv/actors/api'
-import { minute } from '@orbitkv/base'
+import { hasCode, minute } from '@orbitkv/base'
 import type { Client } from 'orbitkv/client'
 import { apiUrlOf, callNode } from '../../connect-api.ts'
 import type { Context } from '../../context.ts'
@@ -37,14 +37,25 @@ export async function deadLetters({ args }: Context, remote: Actors): Promise<Ou
 export function settle(how: 'resend' | 'drop'): Action {
   return async (context, remote) => {
     let letters = 0
+    const refusals: string[] = []
     if (context.args.on('all')) {
-      for (const letter of await allLetters(context, remote)) letters += Number(await remote.deadLetters[how](letter))
+      // A run whose retry needs force keeps its letter, and must not keep the others from being resent.
+      const skip = (error: Error): boolean => {
+        if (!hasCode(error, 'actors.stale_retry')) throw error
+        refusals.push(error.message)
+        return false
+      }
+      for (const letter of await allLetters(context, remote))
+        letters += Number(await remote.deadLetters[how](letter).catch(skip))
     } else {
       const [type, actor, id] = required(context, 'TYPE', 'ID', 'LETTER')
       letters = Number(await remote.deadLetters[how]({ type, actor, id }))
       if (letters === 0) throw actorErrors.bad_argument({ name: 'LETTER', expected: 'an id listed by dead-letters' })
     }
-    return { document: { letters }, lines: [`dead letters ${how === 'resend' ? 'resent' : 'dropped'}: ${letters}`] }
+    return {
+      document: refusals.length === 0 ? { letters } : { letters, refusals },
+      lines: [...refusals.map(printable), `dead letters ${how === 'resend' ? 'resent' : 'dropped'}: ${letters}`],
+    }
   }
 }
 

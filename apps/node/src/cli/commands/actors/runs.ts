@@ -62,7 +62,9 @@ export function changeRun(how: 'cancel' | 'retry' | 'signal'): Action {
     const value = context.args.operand(5)
     const found = await (how === 'signal'
       ? runs.signal(run, required(context, 'TYPE', 'ID', 'RUN', 'NAME')[3], value && parseArgument(value))
-      : runs[how](run))
+      : how === 'retry'
+        ? runs.retry(run, { force: context.args.on('force') })
+        : runs.cancel(run))
     const expected = `the id of ${how === 'retry' ? 'a failed' : 'an unfinished'} run, as listed by inspect`
     if (!found) throw actorErrors.bad_argument({ name: 'RUN', expected })
     return { document: { found }, lines: [{ cancel: 'cancelled', retry: 'retrying', signal: 'signalled' }[how]] }
