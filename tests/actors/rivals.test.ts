@@ -1,10 +1,11 @@
 /** Exclusive and shared methods on a server. `ORBIT_FUZZ_SEEDS=500` runs that many generated programs. */
 
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
-import { compareRivals } from '@orbitkv/actors/suite'
+import { type Ask, compareRivals, compareSerially } from '@orbitkv/actors/suite'
 import { seedsFor } from '@orbitkv/base'
 import { actorsOf, createClient } from 'orbitkv/client'
 import { missingEtcd, TestCluster } from '../cluster/harness.ts'
@@ -17,8 +18,20 @@ import { eventually } from '../support/wait.ts'
 const module = join(import.meta.dirname, 'rivals-module.ts')
 const env = { ORBIT_SERVER_WORKERS: '1', STEPS_PER_PROCESS: '150' }
 
+type Compare = (seed: number, ask: Ask) => Promise<void>
+
+const delay = (ms: number): Promise<void> => setTimeout(ms)
+const rivals: Compare = (seed, ask) => compareRivals(seed, { beatMs: 20, delay }, ask)
+
+function serially(folder: string): Compare {
+  const effectsOf = (actor: string): string[] =>
+    readFileSync(join(folder, actor), { encoding: 'utf8', flag: 'a+' }).split('\n').slice(0, -1)
+  return (seed, ask) => compareSerially(seed, { delay, effectsOf }, ask)
+}
+
 /** Runs the generated programs, and calls `disturb` three times among them. */
 async function compareAmid(
+  compare: Compare,
   urls: string[],
   seeds: Set<number>,
   disturb: (round: number) => Promise<unknown>,
@@ -26,7 +39,7 @@ async function compareAmid(
   const client = createClient(urls, { timeout: 120_000 })
   let disturbed: Promise<unknown> = Promise.resolve()
   let ended = 0
-  const ask: Parameters<typeof compareRivals>[2] = async (request) => {
+  const ask: Ask = async (request) => {
     for (let tries = 0; ; tries++) {
       try {
         return await request(actorsOf(client))
@@ -40,7 +53,7 @@ async function compareAmid(
   const interval = Math.ceil(seeds.size / 4)
   async function work(): Promise<void> {
     for (const seed of queue) {
-      await compareRivals(seed, { beatMs: 20, delay: (ms) => setTimeout(ms) }, ask)
+      await compare(seed, ask)
       const round = ++ended / interval
       if (Number.isInteger(round) && ended < seeds.size) disturbed = disturbed.then(() => disturb((round - 1) % 3))
     }
@@ -53,26 +66,38 @@ async function compareAmid(
   }
 }
 
-test('rivals never overlap through kills, stops and reloads of two workers that start at different times', async (t) => {
-  const { path } = temporaryFolder(t)
-  const args = ['--data', join(path, 'data'), '--http-port', `${await freePort()}`, '--actors', module]
-  let starts = 0
-  const start = () =>
-    startServer(args, { env: { ...env, ORBIT_SERVER_WORKERS: '2', FIRST_LOAD: join(path, `${starts++}`) } })
-  let server = await start()
-  const { url } = server.listeners.http
-  const faults = ['SIGKILL', 'reload', 'SIGTERM'] as const
-  await compareAmid([url], new Set(seedsFor('served rivals', { kept: [], fresh: 40 })), async (round) => {
-    const fault = faults[round]
-    if (fault === 'reload') await orbitOk(['actors', 'reload', '--url', url])
-    else server = await server.stop(fault).then(start)
-  }).finally(() => server.stop())
-})
+for (const [claim, comparisonIn] of Object.entries({
+  'rivals never overlap': () => rivals,
+  'methods without options run in some serial order': serially,
+})) {
+  test(`${claim} through kills, stops and reloads of two workers that start at different times`, async (t) => {
+    const { path } = temporaryFolder(t)
+    const args = ['--data', join(path, 'data'), '--http-port', `${await freePort()}`, '--actors', module]
+    let starts = 0
+    const start = () =>
+      startServer(args, {
+        env: { ...env, ORBIT_SERVER_WORKERS: '2', EFFECTS: path, FIRST_LOAD: join(path, `${starts++}`) },
+      })
+    let server = await start()
+    const { url } = server.listeners.http
+    const faults = ['SIGKILL', 'reload', 'SIGTERM'] as const
+    await compareAmid(
+      comparisonIn(path),
+      [url],
+      new Set(seedsFor('served rivals', { kept: [], fresh: 40 })),
+      async (round) => {
+        const fault = faults[round]
+        if (fault === 'reload') await orbitOk(['actors', 'reload', '--url', url])
+        else server = await server.stop(fault).then(start)
+      },
+    ).finally(() => server.stop())
+  })
+}
 
 test('rivals never overlap through a failover of three real nodes', { skip: missingEtcd }, async (t) => {
   const cluster = await new TestCluster(t, { args: ['--actors', module], env }).start()
   const urls = cluster.nodes.map(({ url }) => url)
-  await compareAmid(urls, new Set(seedsFor('clustered rivals', { kept: [], fresh: 20 })), async (round) => {
+  await compareAmid(rivals, urls, new Set(seedsFor('clustered rivals', { kept: [], fresh: 20 })), async (round) => {
     if (round === 0) await cluster.nodes[0].kill()
   })
 })

@@ -142,7 +142,7 @@ test('a WebSocket passes the middleware again each minute, and takes its new hea
   writeFrame(frame, frameTypes.request, 1, ['GET', '/v1/actors/inbox/a/events', {}], '')
   socket.send(frame.written())
   await once(socket, 'message')
-  for (const [mail, expected] of Object.entries({ first: 'first', private: 'no guests' })) {
+  for (const [mail, expected] of Object.entries({ first: 'first', private: 'actors.method_failed' })) {
     await passMinute(socket)
     await actors.advance(15_000)
     await deliver(mail)

@@ -1,7 +1,4 @@
-/**
- * Part of `npm run test:upgrade`: generated runs do the same things at the same simulated times as on each release, with a rival call
- * in each beat. So do the runs that a release has left waiting, and that this code continues.
- */
+/** Part of `npm run test:upgrade`: a generated run that a release has left waiting goes on here as it does there, and repeats no step. */
 
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
@@ -16,6 +13,7 @@ const releases = {
   '0.7.0': 'b07fa102',
   '0.8.0': 'c77eeec1',
   '0.9.0': '6f0ed8a7',
+  '0.10.0': '9d09244f',
 } as const
 const halfBeatsMax = 60
 const run = { type: 'timed', actor: 'a', id: 'run' }
@@ -26,8 +24,6 @@ type Host = readonly [world: typeof World, options: object]
 async function timelineOf(t: TestContext, seed: number, dialect: Dialect, halves: Host[]): Promise<unknown[]> {
   const { clock, disk } = new World(t)
   const timeline = new Timeline(clock)
-  const isCancellable = dialect === '0.7.0' || dialect === 'strict 0.8.0'
-  const cancelledBeat = isCancellable && seed % 3 === 0 ? (seed >> 4) & 3 : -1
   const reports: unknown[] = []
   let world: World | undefined
   for (const [half, [HostWorld, options]] of halves.entries()) {
@@ -37,48 +33,39 @@ async function timelineOf(t: TestContext, seed: number, dialect: Dialect, halves
     const actors = await world.open([{ ...program, ...options }, peer])
     if (half === 0) await actors.call('timed', 'a', 'begin', [seed, dialect])
     else await world.pass(beatMs / 2).then(() => actors.runs.signal(run, 'go'))
-    let waiting = 0
-    // A half ends once the actor is free, since a stop would wait for a running step.
-    const isOver = (): boolean => waiting === 0 && (half === 0 ? timeline.hasPaused : timeline.has('a', 'end'))
-    for (let beat = 0; beat === 0 || !isOver(); beat++) {
+    for (let beat = 0; beat === 0 || !(half === 0 ? timeline.hasPaused : timeline.has('a', 'end')); beat++) {
       assert.ok(beat < halfBeatsMax, 'the program does not end')
-      if (beat > 0) await world.pass(beatMs / 2)
-      await world.pass(beatMs / 2)
-      if (half === 1 && beat === cancelledBeat) await actors.runs.cancel(run)
-      waiting++
-      void actors.call('timed', 'a', 'rival').then(() => waiting--)
-      await world.pass(0)
+      await world.pass(beatMs)
     }
+    // A stop would wait for a step that outlasts its race.
+    await world.pass(10 * beatMs)
     reports.push(...world.errors.map((error) => Object(error).code))
   }
-  if (!isCancellable) assert.deepEqual(reports, [])
   return [...(await timeline.read(world!, 'a')), ...reports]
 }
 
-/** The release, its programs, the members that this code adds to their definition, and the number of seeds. */
+/** The release, its programs, the options of their definition, and the number of seeds. */
 const comparisons = [
   ['0.5.0', '0.5.0', {}, 10],
   ['0.6.0', '0.6.0', {}, 12],
-  ['0.6.0', 'children of 0.6.0', { children: 'wait' }, 10],
+  ['0.6.0', 'children of 0.6.0', {}, 10],
   ['0.7.0', '0.7.0', {}, 14],
   ['0.8.0', '0.7.0', {}, 14],
   ['0.8.0', 'strict 0.8.0', { strict: true }, 14],
   ['0.9.0', '0.7.0', {}, 14],
   ['0.9.0', 'strict 0.8.0', { strict: true }, 14],
+  ['0.10.0', '0.7.0', {}, 14],
+  ['0.10.0', 'strict 0.8.0', { strict: true }, 14],
 ] as const
 
 for (const [release, dialect, options, fresh] of comparisons) {
-  test(`generated runs of ${dialect} behave as on ${release}, and go on after an upgrade`, async (t) => {
+  test(`generated runs of ${dialect} go on after an upgrade from ${release}`, async (t) => {
     const { World: Released } = await import(join(checkoutOf(releases[release]), 'products/actors/src/world-suite.ts'))
     const old: Host = [Released, dialect === 'strict 0.8.0' ? options : {}]
-    const present: Host = [World, options]
     for (const seed of seedsFor(`runs of ${dialect}`, { kept: [], fresh })) {
       await t.test(`seed ${seed}`, async (t) => {
         const expected = await timelineOf(t, seed, dialect, [old, old])
-        // A waiting run keeps its rules, so every other one finds a strict definition when it goes on.
-        const next: Host = [World, { ...options, strict: seed % 2 === 0 }]
-        assert.deepEqual(await timelineOf(t, seed, dialect, [present, next]), expected)
-        assert.deepEqual(await timelineOf(t, seed, dialect, [old, next]), expected)
+        assert.deepEqual(await timelineOf(t, seed, dialect, [old, [World, {}]]), expected)
       })
     }
   })

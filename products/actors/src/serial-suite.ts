@@ -90,7 +90,7 @@ async function work(
   }
 }
 
-export function serialTypes(services: Services): { Ledger: ActorType; Clerk: ActorType } {
+export function serialTypes(services: Omit<Services, 'effectsOf'>): { Ledger: ActorType; Clerk: ActorType } {
   const failed = new Set<string>()
   const actOn =
     (actor: string) =>

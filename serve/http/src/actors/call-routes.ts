@@ -130,6 +130,7 @@ export const typeStreamsRoute: Route = {
   ...streamsRoute,
   path: '/v1/actors/{type}/streams',
   name: 'actorStreams',
+  statuses,
   summary: 'Follow several actors of one type in one stream',
   handle(request) {
     const prefix = `/v1/actors/${textOf(request, 'type')}/`
