@@ -10,7 +10,6 @@ export {
   type ConfigTable,
   choice,
   config,
-  configErrors,
   count,
   duration,
   flag,
@@ -32,7 +31,7 @@ export {
   unlessCode,
 } from './errors.ts'
 export { InFlightMap } from './in-flight-map.ts'
-export { exceededJsonLimit, type JsonLimits } from './json-limits.ts'
+export { exceededJsonLimit } from './json-limits.ts'
 export { MinHeap } from './min-heap.ts'
 export { Mutex } from './mutex.ts'
 export { forEachConcurrently, raceAbort } from './promises.ts'

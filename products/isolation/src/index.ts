@@ -1,4 +1,4 @@
 /** Runs an actor module in child processes. */
 
-export { IsolatedCode, type IsolationOptions } from './isolated-code.ts'
+export { IsolatedCode } from './isolated-code.ts'
 export type { CodeLocation } from './messages.ts'

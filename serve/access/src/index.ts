@@ -12,7 +12,7 @@ export {
   newClientCounters,
 } from './clients.ts'
 export { type AccessLimits, accessConfig } from './config.ts'
-export { type DenialContext, type DenialEntry, DenialLog, type DenialReason } from './denials.ts'
+export { type DenialContext, DenialLog, type DenialReason } from './denials.ts'
 export { accessErrors } from './errors.ts'
 export { LoginGuard } from './login-guard.ts'
 export { type RateDenial, Rates } from './rates.ts'
@@ -33,7 +33,7 @@ export {
   recordedKeyBytesMax,
 } from './requests.ts'
 export type { ChannelUse, KeyUse } from './selector.ts'
-export { type SlowLog, type SlowRequest, slowHttpWords } from './slow-log.ts'
+export type { SlowLog, SlowRequest } from './slow-log.ts'
 export { bytesOf, textOf } from './text.ts'
 export type { TlsListener } from './tls-listener.ts'
 export { type Denial, type Use, User } from './user.ts'

@@ -1,7 +1,6 @@
 /** The order store over gRPC and HTTP, and its remote client. */
 
 export { connectOrders } from './client/remote-orders.ts'
-export { listenOrders, type OrdersListenerOptions } from './grpc.ts'
+export { listenOrders } from './grpc.ts'
 export { ordersRoutes } from './http/index.ts'
 export { ordersMethods } from './messages.ts'
-export type { OrdersApi } from './session.ts'

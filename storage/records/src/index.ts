@@ -1,6 +1,6 @@
 /** Tables of fixed-size typed records: the typed API, and the row layer for services. */
 
-export { formatUnits, malformed, parseBigUnits, parseUnits, scaleMax, tooLarge, tooPrecise } from './decimal.ts'
+export { formatUnits, parseUnits, scaleMax, tooLarge, tooPrecise } from './decimal.ts'
 export {
   defineTable,
   type FieldName,
@@ -30,16 +30,12 @@ export {
   u53,
   u64,
 } from './fields.ts'
-export { HashTable, type TableMemory } from './hash-table.ts'
-export { type GroupIndex, type Index, UniqueIndex } from './indexes.ts'
+export type { TableMemory } from './hash-table.ts'
 export { IntegerList } from './integer-list.ts'
 export type { Group, Query, QueryOptions, RunOptions, Snapshot } from './query.ts'
 export { type Definitions, openRecords, type Records, type Tables } from './records.ts'
-export { RowTable } from './row-table.ts'
-export { draft, type Rows } from './rows.ts'
 export { SortedList } from './sorted-list.ts'
 export { SplitTable } from './split-table.ts'
 export type { Table } from './table.ts'
-export { writeAtomically } from './transaction.ts'
 export type { View } from './views.ts'
 export { WriteBatch } from './write-batch.ts'

@@ -8,7 +8,6 @@ export {
   type Composites,
   cachedBytes,
 } from './cache/types.ts'
-export { inlineSyncMsMax } from './committer.ts'
 export { type StoreConfig, storeConfig } from './config.ts'
 export { dataBytesOf } from './data-bytes.ts'
 export { EmbeddedDatabase } from './database/embedded.ts'
@@ -33,7 +32,6 @@ export type {
   IndexReader,
   IndexReads,
   KeyspaceBatch,
-  KeyspaceEntry,
   KeyspaceOptions,
   KeyspacePutOptions,
   KeyspaceReader,

@@ -5,4 +5,3 @@ export { type ActorHandler, type HandlerOptions, mountActors } from './handler.t
 export { ownerRoutes, relayPath } from './owner-routes.ts'
 export * from './requests.ts'
 export { actorRoutes } from './routes.ts'
-export { webhookRoutes } from './webhook-routes.ts'

@@ -1,11 +1,10 @@
 /** The part of the typed layer that the client loads on first use: indexes, counts, pages and merges. */
 
-export { storeErrors } from '../errors.ts'
 export { indexErrors } from '../index-errors.ts'
 export * from '../transactions/write-order.ts'
 export * from './declared-index.ts'
 export * from './entry-check.ts'
-export { entriesPerRecordMax, entryBytesMax, sampledRecords } from './limits.ts'
+export { sampledRecords } from './limits.ts'
 export * from './listing.ts'
 export { merged } from './merged.ts'
 export * from './plain-copy.ts'
