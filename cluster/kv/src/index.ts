@@ -14,9 +14,8 @@ export {
   parseSession,
   revisionOfShard,
 } from './position.ts'
-export { type Bounds, commonPrefix, isSingleKey, rangeAfter, toKeyRange } from './ranges.ts'
-export { outOfOrder } from './run-order.ts'
-export { type KeyEvent, type KvServiceOptions, kvService } from './service.ts'
+export { commonPrefix, isSingleKey, rangeAfter, toKeyRange } from './ranges.ts'
+export { kvService } from './service.ts'
 export { KvSession, type SessionOptions } from './session.ts'
 export type { StoredGrant } from './tokens.ts'
-export { type WatchOptions, type WatchStep, watchRange } from './watch.ts'
+export { type WatchStep, watchRange } from './watch.ts'

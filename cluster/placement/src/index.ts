@@ -1,3 +1,3 @@
 /** Decides which nodes hold and lead each shard. */
 
-export { defaultShardCount, type PlacementNode, place } from './place.ts'
+export { defaultShardCount, place } from './place.ts'

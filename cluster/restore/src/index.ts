@@ -2,17 +2,11 @@
 
 export { backupServiceName, unarchivedLogName } from '@orbitkv/shard'
 export { type BackupSet, listSets, pickSet } from './catalog.ts'
-export {
-  type ClusterProgress,
-  ClusterRestore,
-  type ClusterRestoreOptions,
-  type ClusterRestoreReport,
-} from './cluster/restore.ts'
+export { type ClusterProgress, ClusterRestore, type ClusterRestoreOptions } from './cluster/restore.ts'
 export type { RestoredShardOptions } from './cluster/shard.ts'
 export { describeLoss, type Loss } from './cut.ts'
 export { restoreDirectory } from './directory.ts'
-export type { PlannedStore } from './path.ts'
-export { checkSet, planStore, type RestoreSource, resolveSetMoment } from './plan.ts'
+export { planStore, type RestoreSource, resolveSetMoment } from './plan.ts'
 export { pruneSet } from './prune.ts'
 export {
   BackupService,
@@ -23,8 +17,7 @@ export {
 } from './service.ts'
 export { shardBackups } from './shard-backups.ts'
 export { holdShard } from './shard-state.ts'
-export { claimsOf, slotMapOf, slotsOf } from './slots.ts'
-export { BackupTail } from './tail.ts'
+export { slotMapOf } from './slots.ts'
 export { BackupTarget } from './target.ts'
 export { UnarchivedLog, unarchivedLogService } from './unarchived-log.ts'
 export { type RestorePoint, verifySet } from './verify.ts'

@@ -21,4 +21,3 @@ export {
 } from './slot-map.ts'
 export { type SlotRange, shardName, shardOfSlot, slotCount, slotOf, slotsOfShard } from './slots.ts'
 export { dealShards, type Topology, type WorkerPlace } from './topology.ts'
-export { WaitingLine } from './waiting-line.ts'

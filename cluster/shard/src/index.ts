@@ -1,11 +1,9 @@
 /** The shard host and the contract of the services that run on it. */
 
 export { attempts } from '@orbitkv/engine'
-export { StepTimes } from '@orbitkv/routing'
 export { type BackedUp, backupProblem, backupServiceName, restorableUpTo, unarchivedLogName } from './backed-up.ts'
 export { hostStore, ShardHost } from './host.ts'
-export type { ShardHostOptions } from './hosted-shard.ts'
-export { type LoadMeter, type LoadReport, loadWindowMs } from './load.ts'
+export { type LoadReport, loadWindowMs } from './load.ts'
 export { type LockedKeys, type LockedSlots, SlotLocks, type Unlock } from './locks.ts'
 export { type LongPollOptions, LongPolls, longPollsMax } from './long-polls.ts'
 export {
@@ -19,15 +17,5 @@ export {
 } from './ownership.ts'
 export type * from './service.ts'
 export { hasLostRevision, historiesOf, unknownRevision } from './session.ts'
-export {
-  admits,
-  type Committer,
-  type Hold,
-  holdOf,
-  loadAndRun,
-  markOf,
-  mayLeave,
-  release,
-  runInBackground,
-} from './steps.ts'
+export { admits, type Committer, type Hold, holdOf, loadAndRun, markOf, release, runInBackground } from './steps.ts'
 export { findSlot, sweepKeys } from './sweep.ts'

@@ -16,7 +16,7 @@ export {
 export { oldCopyRun, snapshotDisk } from './old-copies.ts'
 export { type RunResult, randomRun } from './random-run.ts'
 export { recoveryDrills, runRecoveryDrill } from './recovery-drills.ts'
-export { assertLinearizable, type RegisterOperation, RegisterWorkload, registerService } from './registers.ts'
+export { registerService } from './registers.ts'
 export { sicknessRun } from './sickness.ts'
 export { electAmong } from './sudden-election.ts'
 export { splitAtRandom, transactionRun } from './transactions.ts'

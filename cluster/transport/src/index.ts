@@ -3,6 +3,5 @@
 export type { AppendBody, AppendCaller } from './appends.ts'
 export type { BusyNotice } from './busy.ts'
 export { decode, decodeFromThread, encode, encodeForThread } from './codec.ts'
-export { peerErrors } from './errors.ts'
 export { randomId } from './handshake.ts'
-export { type Peer, Peers, type PeersOptions } from './peers.ts'
+export { type Peer, Peers } from './peers.ts'

@@ -19,10 +19,10 @@ export {
 export { isTemporary, isUnreadable } from './disk-failure.ts'
 export { DiskMonitor, type DiskProgress } from './disk-monitor.ts'
 export { diskSpace } from './disk-space.ts'
-export { type DiskProblem, diskProblem } from './disk-verdict.ts'
+export { diskProblem } from './disk-verdict.ts'
 export { makeDirectoryOffLoop, makeDurableDirectory } from './durable-directory.ts'
 export { commitFile, replaceFile, stagedPathOf, writeFileSynced } from './durable-file.ts'
-export { diskErrors, networkErrors, packageErrors } from './errors.ts'
+export { diskErrors, networkErrors } from './errors.ts'
 export { allPutBack, type GuardedStore, lostWhileOpen, type NeededFile } from './file-guard.ts'
 export { IndexTotal } from './index-total.ts'
 export { hasOtherNames, replaceByCopy } from './linked-files.ts'
@@ -33,7 +33,6 @@ export { MemoryDisk } from './memory-disk.ts'
 export {
   comfortBytes,
   headroomBytes,
-  hugePageBytes,
   memoryBytes,
   memoryLeftBytes,
   numaNodeCount,
@@ -43,7 +42,7 @@ export {
 export { MemoryShare, memoryBytesPerStore, shareOfBudget } from './memory-share.ts'
 export { type Address, type Connection, isReset, type Listener, type ListenOptions, type Network } from './network.ts'
 export { openFilesLeft } from './open-files.ts'
-export { noteOpening, type Opening, onOpening } from './opening.ts'
+export { noteOpening, onOpening } from './opening.ts'
 export { startOwnThread } from './own-thread.ts'
 export { isRealDisk, OwnedDirectory, resolvePath } from './owned-directory.ts'
 export { handOver, ownerToInherit } from './ownership.ts'

@@ -16,7 +16,7 @@ export {
 } from './fields.ts'
 export { FrameReader, frame } from './framing.ts'
 export { healthCheck, healthRoutes } from './health.ts'
-export { type Encoded, type Infer, type Init, type Message, message, nested } from './message.ts'
+export { type Infer, type Init, type Message, message, nested } from './message.ts'
 export { PagedResponse, Pages, type WithPages } from './paged.ts'
 export {
   bidiStream,

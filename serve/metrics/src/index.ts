@@ -16,5 +16,5 @@ export {
 export { LoopLag } from './loop-lag.ts'
 export type { MachineResources } from './machine.ts'
 export { mergeFamilies } from './merge.ts'
-export { type MetricsOptions, type MetricsPage, startMetrics } from './page.ts'
+export { type MetricsPage, startMetrics } from './page.ts'
 export { SlowTurns } from './slow-turns.ts'

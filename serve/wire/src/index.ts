@@ -15,7 +15,6 @@ export {
   type IndexedOperation,
   isPackedWrite,
   type PackedIndexing,
-  type PackedKeyspace,
   type PackedOperation,
   type PackedScan,
   type PackedWrite,

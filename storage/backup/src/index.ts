@@ -1,7 +1,7 @@
 /** Backup and restore of stores, with their settings and errors. */
 
 export { findHeir } from './ancestry.ts'
-export { type BackupOptions, type BackupReport, type BackupSource, backUp } from './backup.ts'
+export { type BackupOptions, type BackupReport, backUp } from './backup.ts'
 export { Chain, findLostPiece } from './chain.ts'
 export { CheckPace } from './check-pace.ts'
 export { parseKey } from './cipher.ts'
@@ -11,7 +11,7 @@ export { divergenceOf } from './divergence.ts'
 export { backupErrors } from './errors.ts'
 export { describeAhead, momentOfTime } from './history-choice.ts'
 export { StoreListing } from './listing.ts'
-export { historyOf, type LogPart, parsePart, partsAfter, writePart } from './log-parts.ts'
+export { historyOf, type LogPart, partsAfter, writePart } from './log-parts.ts'
 export {
   type BackupKind,
   isComplete,
@@ -21,17 +21,7 @@ export {
   type Unreadable,
 } from './manifest.ts'
 export { Miss, retryMisses } from './miss.ts'
-export {
-  describeMoment,
-  endOf,
-  endsOf,
-  holds,
-  type Moment,
-  planFork,
-  type RestorePlan,
-  reaches,
-  seenIn,
-} from './plan.ts'
+export { describeMoment, endOf, holds, type Moment, planFork, type RestorePlan, reaches, seenIn } from './plan.ts'
 export { findOverdue, type Overdue, type PruneOptions, type PruneReport, pruneBackups, readEnds } from './prune.ts'
 export { readLog } from './read-log.ts'
 export { isKeyError } from './read-results.ts'
@@ -43,7 +33,6 @@ export {
   chooseId,
   claimDirectory,
   isBeingRestored,
-  pickStore,
   type RestoreOptions,
   type RestoreReport,
   releaseDirectory,
@@ -53,13 +42,7 @@ export {
   type StagedRestore,
   stageRestore,
 } from './restore.ts'
-export {
-  BackupSchedule,
-  cyclesPerCheck,
-  type ScheduleEvent,
-  type ScheduleOptions,
-  type ScheduleSource,
-} from './schedule.ts'
+export { BackupSchedule, cyclesPerCheck, type ScheduleEvent } from './schedule.ts'
 export { planReplicas, removeSuperseded, type SetMember } from './sets.ts'
 export { type BackupFault, type BackupVerifyReport, verifyBackups } from './verify.ts'
 export { WithheldObjects } from './withheld.ts'

@@ -1,7 +1,7 @@
 /** The engine contract: its interfaces, changes, records, errors and limits. */
 
 export { readAsync, scanAsync, stepsAsync } from './async-reads.ts'
-export { deleteChange, deleteRangeChange, type PutOptions, putChange } from './change.ts'
+export { deleteChange, deleteRangeChange, putChange } from './change.ts'
 export { decodeCheckedJson, encodeCheckedJson, readCheckedJson, writeCheckedJson } from './checked-json.ts'
 export * from './cold.ts'
 export * from './contract.ts'
