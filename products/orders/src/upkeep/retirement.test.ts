@@ -205,7 +205,14 @@ test('retired instruments follow a split and a failover, and followers read them
     await clock.sleep(5000)
     cluster.heal()
     await cluster.untilHealthy()
-    for (const name of names) assert.equal(await on(2, (orders) => finish(orders, name, '0')), 4)
+    for (const name of names) {
+      await assert.rejects(
+        on(2, (orders) => finish(orders, name, '0')),
+        { code: 'orders.unknown_instrument' },
+      )
+      await on(2, (orders) => orders.configure(name, instruments['*']))
+      assert.equal(await on(2, (orders) => finish(orders, name, '0')), 4)
+    }
     await cluster.verify()
   })
 })
