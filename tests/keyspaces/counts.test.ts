@@ -105,6 +105,8 @@ test('a cursor shows the past only to a user who may read it', async (t) => {
   assert.equal((await db.page({ cursor })).entries.length, 1)
   const reader = await client({ token: await db.tokens.issue(['~*', '+orbit.range']) })
   await assert.rejects(reader.page({ cursor }), { code: 'engine.compacted' })
+  const restricted = await client({ token: await db.tokens.issue(['~a*', '+orbit.range', '+orbit.at']) })
+  assert.equal((await restricted.page({ prefix: 'a', cursor })).entries.length, 1)
   for (const bad of ['k.~', 'k.~x', `${cursor}~`])
     await assert.rejects(db.page({ cursor: bad }), { code: 'kv.bad_token' })
 })

@@ -2,7 +2,6 @@
 
 import { hasCode } from '@orbitkv/base'
 import type { Client, ConnectOptions } from '@orbitkv/client'
-import { databaseOf } from '@orbitkv/client/database'
 import { realClock } from '@orbitkv/runtime'
 import { EmbeddedDatabase, storeErrors } from '@orbitkv/store'
 import type { OrbitDatabase } from '@orbitkv/store/database'
@@ -155,7 +154,9 @@ async function databaseOn(handle: Store | Client, close: () => Promise<void>): P
     if (isWanted) return handle
     throw openErrors.other_handle({ wanted, found: isEmbedded ? 'store' : 'client' })
   }
-  const database = isEmbedded ? new EmbeddedDatabase(handle, realClock, close) : databaseOf(handle, close)
+  const database = isEmbedded
+    ? new EmbeddedDatabase(handle, realClock, close)
+    : (await import('@orbitkv/client/database')).databaseOf(handle, close)
   return Object.defineProperties(database, {
     isEmbedded: { value: isEmbedded, enumerable: true },
     store: { get: () => handleIf(isEmbedded, 'store') },

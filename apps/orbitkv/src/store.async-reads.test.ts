@@ -151,8 +151,8 @@ describe('async reads', () => {
     }
     isScanning = false
     assert.ok(turns > 3)
-    const left = Array.from({ length: 1000 }, (_, i) => i).filter((i) => i % 100 !== 50 || i === 50)
-    assert.deepEqual(seen, left.map(keyOf))
+    const before = Array.from({ length: 1000 }, (_, i) => keyOf(i))
+    assert.deepEqual(seen, before)
   })
 
   storeTest('of many keys yield to the event loop, and copy the keys first', async (setup) => {

@@ -72,11 +72,11 @@ describe('put, get, delete', () => {
     }
   })
 
-  storeTest('a value cannot be transferred to another thread, which would detach its neighbours', async ({ store }) => {
+  storeTest('a value can be transferred to another thread without its neighbours', async ({ store }) => {
     await store.put('a', 'one')
     const first = store.get('a') as Uint8Array<ArrayBuffer>
     const second = store.get('a') as Uint8Array
-    assert.throws(() => structuredClone(first, { transfer: [first.buffer] }), { name: 'DataCloneError' })
+    assert.equal(structuredClone(first, { transfer: [first.buffer] }).buffer.byteLength, 3)
     assert.equal(decodeText(second), 'one')
     assert.equal(read(store, 'a'), 'one')
   })
