@@ -12,7 +12,7 @@
 export const clusterVersions = {
   /** The coordinator holds the one list of users. */
   storedUsers: 9,
-  /** A run that cannot be replayed is held instead of ended. */
+  /** A run holds its actor, cancels its children, and gets signals that overtake messages. */
   heldRuns: 9,
 } as const
 

@@ -119,7 +119,7 @@ export class Batcher {
       const turn = this.#turnFor(group, write?.operations[0].key ?? key, weight, last, sending.isFirst)
       const { batch } = turn
       const caller: Caller = { operation, resolve, reject, decode, alone, signal }
-      assert(batch.size === 0 || turn.weight !== Infinity, 'nothing joins a batch that has been sent')
+      assert(batch.size === 0 || turn.weight !== Infinity, 'a sent batch is full')
       batch.add(hasKeys ? { ...operation, idempotencyKey } : operation, caller)
       turn.weight += weight
       if (hash !== undefined) turn.claim(hash)

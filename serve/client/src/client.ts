@@ -1,7 +1,6 @@
 /** `connect`, and the client that it returns. */
 
-import { portableClock } from '@orbitkv/runtime/portable'
-import { argumentErrors, type KeyspaceDefinition, RetryQueues, withCodecs } from '@orbitkv/store/typed-rules'
+import { argumentErrors, type KeyspaceDefinition, withCodecs } from '@orbitkv/store/typed-rules'
 import { AtomicBatch } from './atomic-batch.ts'
 import { Batcher } from './batcher.ts'
 import { checkNames, checkOptions, refuseOption } from './encoding.ts'
@@ -11,9 +10,9 @@ import { RemoteKeyspace } from './keyspace.ts'
 import { remoteLeases } from './leases.ts'
 import type { Platform } from './platform.ts'
 import type * as Queries from './queries/index.ts'
+import type { RemoteTransaction } from './queries/transaction.ts'
 import { RemoteSnapshot } from './reader.ts'
 import { isTransient, retry } from './retry.ts'
-import { type RemoteTransaction, transact } from './transaction.ts'
 import { Transport } from './transport.ts'
 import type {
   Api,
@@ -113,7 +112,6 @@ export class RemoteClient extends RemoteWriter implements Client {
         transport,
         batcher: new Batcher(transport, turns),
         turns,
-        retries: new RetryQueues(portableClock),
         declarations: new Map(),
       },
       {},
@@ -142,7 +140,7 @@ export class RemoteClient extends RemoteWriter implements Client {
     run: (tx: RemoteTransaction) => Result | PromiseLike<Result>,
     options: TransactOptions = {},
   ): Promise<Result> {
-    return transact(this.remote, run, options)
+    return queries?.transact(this.remote, run, options) ?? loadQueries().then(() => this.transact(run, options))
   }
 
   async *history(key: Bytes, options?: ReadOptions): AsyncIterable<Entry<ReadBytes>> {

@@ -6,7 +6,6 @@
  */
 
 import { hasCode } from '@orbitkv/base'
-import { isOfWholeRequest, ServerError } from './errors.ts'
 
 export class Delivery {
   declare readonly idempotencyKey: string | undefined
@@ -28,10 +27,8 @@ export class Delivery {
   /** The error to report for a refusal. Those that a shard has recorded hold for every copy, and the others do not. */
   reported(error: unknown): unknown {
     if (this.doubt === undefined) return error
-    const { code, status } = Object(error) as Partial<ServerError>
-    const isOfThisCopy =
-      /^(client\.(closed|overloaded)|routing\.bad_deadline)$/.test(String(code)) ||
-      (error instanceof ServerError && (status === 507 || (status! <= 403 && /^(http|access)\./.test(code!))))
-    return isOfThisCopy || isOfWholeRequest(error) ? this.doubt : error
+    const { code, status } = Object(error)
+    const isOfThisCopy = status === 507 || /^(http|access|wire)\.|^client\.(closed|overloaded)|bad_deadline/.test(code)
+    return isOfThisCopy ? this.doubt : error
   }
 }

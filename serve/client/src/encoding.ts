@@ -45,11 +45,6 @@ export function checkInteger(
   throw clientErrors.bad_argument({ name, expected: `an integer from ${min} to ${max}` })
 }
 
-export function checkChoice(name: string, value: unknown, choices: readonly unknown[]): void {
-  if (value !== undefined && !choices.includes(value))
-    throw clientErrors.bad_argument({ name, expected: choices.join(' or ') })
-}
-
 export function checkOptions(options: CallOptions): void {
   if (typeof options !== 'object' || options === null)
     throw clientErrors.bad_argument({ name: 'options', expected: 'an object' })

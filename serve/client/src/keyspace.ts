@@ -1,6 +1,7 @@
 /** Typed keyspaces. The client applies codecs and schemas as the embedded store does; the server sees only bytes. */
 
 import type { OrbitBatch, OrbitSnapshot, OrbitTransaction, Sealed } from '@orbitkv/store/database'
+import type { RunningReads } from '@orbitkv/store/typed-queries'
 import {
   argumentErrors,
   badRecord,
@@ -13,7 +14,6 @@ import {
   type KeyspaceDefinition,
   type KeyspaceEntry,
   type PageCursor,
-  type RunningReads,
   sealed,
   shown,
   sumOf,
@@ -54,8 +54,8 @@ import type {
 import { revisionWeight } from './limits.ts'
 import type { IndexReader, LoadQueries } from './queries/index.ts'
 import type { Merged, QueuedMerge } from './queries/merges.ts'
+import type { RemoteTransaction } from './queries/transaction.ts'
 import { Reads, type Remote, type RemoteReader, RemoteSnapshot } from './reader.ts'
-import { RemoteTransaction } from './transaction.ts'
 import type {
   BatchBuilder,
   Bytes,
@@ -114,7 +114,7 @@ export class TypedReader<Key, Value>
   }
 
   get #reads(): RunningReads | undefined {
-    return this.raw instanceof RemoteTransaction ? this.raw.execution.reads : undefined
+    return isTransaction(this.raw) ? this.raw.execution.reads : undefined
   }
 
   #track<Result>(read: Promise<Result>): Promise<Result> {
@@ -348,8 +348,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   }
 
   in(tx: Transaction | OrbitTransaction): KeyspaceTransaction<Key, Value, string> & TypedReader<Key, Value> {
-    if (!(tx instanceof RemoteTransaction))
-      throw clientErrors.bad_argument({ name: 'tx', expected: 'that of client.transact()' })
+    if (!isTransaction(tx)) throw clientErrors.bad_argument({ name: 'tx', expected: 'that of client.transact()' })
     const raw = tx.in(this.#keyspace)
     const writes: Pick<KeyspaceTransaction<Key, Value>, 'put' | 'delete'> = {
       put: (key, value, options) => {
@@ -389,4 +388,9 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     const { schema } = this.codecs
     return schema === undefined ? value : validated(schema, this.name, key, value)
   }
+}
+
+/** The class itself is loaded only with the first transaction. */
+function isTransaction(given: unknown): given is RemoteTransaction {
+  return Object(given).execution?.remote !== undefined
 }

@@ -21,7 +21,7 @@ export interface ClusterReply {
   readonly slots?: readonly { readonly last: number; readonly leader?: string }[]
   readonly clusterVersion?: number
   /** The node's clock, in Unix milliseconds. Release 0.10.0 omits it. */
-  readonly time?: number
+  readonly time?: number | undefined
   readonly id?: string
   readonly self?: string
 }

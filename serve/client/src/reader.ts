@@ -4,11 +4,11 @@
  */
 
 import { hasCode } from '@orbitkv/base'
-import type { RetryQueues } from '@orbitkv/store/typed-rules'
+import type { RetryQueues } from '@orbitkv/store/typed-queries'
 import { boundNames, type PackedEntry, type PackedOperation, sharedScanEntriesMax } from '@orbitkv/wire'
 import type { Batcher } from './batcher.ts'
 import type { Declaration } from './declaration.ts'
-import { checkBytes, checkChoice, checkInteger, checkNames, type NamedKeyspace, toBytes } from './encoding.ts'
+import { checkBytes, checkInteger, checkNames, type NamedKeyspace, toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { KeyTurns } from './key-turns.ts'
 import { batchWeightMax, scanEntriesMax, searchesMax } from './limits.ts'
@@ -43,7 +43,8 @@ export interface Remote {
   readonly transport: Transport
   readonly batcher: Batcher
   readonly turns: KeyTurns
-  readonly retries: RetryQueues<string>
+  /** Set by the first call that can conflict. */
+  retries?: RetryQueues<string>
   /** What this client has declared of each typed keyspace, by name. All handles of a keyspace share it. */
   readonly declarations: Map<string, Declaration>
 }
@@ -185,7 +186,6 @@ export function readPage<Result>(
   const scan = { prefix, gt, gte, lt, lte, reverse, limit, cursor, index }
   const operation = { op: 'scan', key: '', keyspace, keysOnly, takesSnapshot, scan } as const
   for (const name of boundNames) if (scan[name] !== undefined) checkBytes(scan[name], name)
-  for (const [name, flag] of Object.entries({ reverse, keysOnly })) checkChoice(name, flag, [true, false])
   checkInteger('limit', limit, 1, scanEntriesMax)
   if (cursor !== undefined && (typeof cursor !== 'string' || cursor === ''))
     throw clientErrors.bad_argument({ name: 'cursor', expected: 'that of the previous page' })

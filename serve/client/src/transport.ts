@@ -19,7 +19,7 @@ import { ByteWriter, deadlineHeader, headBytesMax, messageBytesMax } from '@orbi
 import { type Channel, jsonOf, type Request, type Response, type StreamEvent } from './channel.ts'
 import { Credentials } from './credentials.ts'
 import { Delivery } from './delivery.ts'
-import { checkChoice, checkInteger, checkNames, encodeQuery, refuseOption } from './encoding.ts'
+import { checkInteger, checkNames, encodeQuery, refuseOption } from './encoding.ts'
 import { clientErrors, ServerError } from './errors.ts'
 import {
   callsMax,
@@ -285,12 +285,7 @@ export class Transport implements Api {
     } catch (error) {
       if (attempt.isOver) throw error
       // The first call of a client that has not connected may have met a server that is too old for it.
-      if (
-        !this.nodes.isDiscovered &&
-        request !== discovery &&
-        error instanceof ServerError &&
-        /^40[04]$/.test(`${error.status}`)
-      )
+      if (!this.nodes.isDiscovered && request !== discovery && [400, 404].includes(Object(error).status))
         await this.#probe(link).then(checkVersion, () => {})
       throw this.#noteFailure(error, link, channel, options.slot)
     }
@@ -460,10 +455,7 @@ export class Transport implements Api {
     this.#discoveredAtMs = clock.monotonic()
     const { slots = [], time } = cluster
     // Even without discovery, the slot ranges are needed to decide which keys can share a batch.
-    this.nodes.update(
-      link,
-      this.#options.discover === false ? { nodes: [], slots, ...(time !== undefined && { time }) } : cluster,
-    )
+    this.nodes.update(link, this.#options.discover === false ? { nodes: [], slots, time } : cluster)
   }
 
   /** Asks a node to describe the cluster. A failure does not count against the nodes in use. */
@@ -504,6 +496,11 @@ export class Transport implements Api {
  */
 export function isStrong({ consistency = 'strong' }: Query): boolean {
   return consistency === 'strong'
+}
+
+function checkChoice(name: string, value: unknown, choices: readonly unknown[]): void {
+  if (value !== undefined && !choices.includes(value))
+    throw clientErrors.bad_argument({ name, expected: choices.join(' or ') })
 }
 
 function checkVersion({ clusterVersion = 1 }: ClusterReply): void {

@@ -14,18 +14,9 @@ export const argumentErrors = defineErrors(area, {
   undefined_option: { retry: 'no', text: 'the option {name} of {call} is undefined; give it a value, or leave it out' },
   invalid_value: { retry: 'no', text: 'invalid value for {key} in {keyspace}: {issue}' },
   bad_record: { retry: 'no', text: 'cannot decode the record at {key} in {keyspace}: {problem}' },
-  merge_without_result: {
-    retry: 'no',
-    text: 'the merge of {key} in {keyspace} returned nothing; return the value to keep it, or deleteRecord to delete it',
-  },
   snapshot_not_whole: {
     retry: 'later',
     text: 'a snapshot may have part of a transaction; try again, or at another time',
-  },
-  transaction_read_only: { retry: 'no', text: 'cannot write in a readOnly transaction' },
-  transaction_not_awaited: {
-    retry: 'no',
-    text: 'a transaction wrote after its function had returned, so nothing was committed; await each call that uses it',
   },
   value_codec: {
     retry: 'no',

@@ -1,4 +1,4 @@
-/** The store errors that the client throws in indexed writes. Like argument-errors.ts, this keeps browser bundles small. */
+/** The store errors that the client throws in indexed writes, merges and transactions. A browser loads them with its second chunk. */
 
 import { defineErrors } from '@orbitkv/base'
 
@@ -10,6 +10,15 @@ export const indexErrors = defineErrors(area, {
   index_changed: {
     retry: 'no',
     text: 'the index {index} of {keyspace} was built with another function; declare it with version: {version} to rebuild it',
+  },
+  merge_without_result: {
+    retry: 'no',
+    text: 'the merge of {key} in {keyspace} returned nothing; return the value to keep it, or deleteRecord to delete it',
+  },
+  transaction_read_only: { retry: 'no', text: 'cannot write in a readOnly transaction' },
+  transaction_not_awaited: {
+    retry: 'no',
+    text: 'a transaction wrote after its function had returned, so nothing was committed; await each call that uses it',
   },
   not_unique: { retry: 'no', text: '{key} in {keyspace} conflicts with {other} in the unique index {index}' },
 })

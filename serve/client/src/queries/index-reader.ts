@@ -23,12 +23,12 @@ import { checkNames, toLatin1 } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
 import { pageEntriesMax } from '../limits.ts'
 import type { RemoteReader } from '../reader.ts'
-import { RemoteTransaction } from '../transaction.ts'
 import type { Entry, Page, RangeOptions, ReadOptions } from '../types.ts'
 import { atFixedRevisions, readOptionNames, readOptionsOf } from './listing.ts'
 import { orderOf, withOwnWrites } from './own-writes.ts'
 import { pageOfRange, scan } from './ranges.ts'
 import { type IndexEntry, indexesOf, type RemoteIndexes, referenceOf } from './remote-indexes.ts'
+import { RemoteTransaction } from './transaction.ts'
 import { storedIn } from './transaction-ranges.ts'
 
 export class IndexReader<Key, Value> {

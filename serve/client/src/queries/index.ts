@@ -1,6 +1,4 @@
-/**
- * The part of the client that is loaded on first use: ranges, indexes, counts, `clear`, merges and histories.
- */
+/** The part of the client that is loaded on first use: transactions, ranges, indexes, counts, `clear`, merges and histories. */
 
 // Without these imports, esbuild divides the rest of the client among its chunks, which costs several hundred compressed bytes.
 // biome-ignore lint/suspicious/noImportCycles: the client has loaded before it imports this module.
@@ -15,6 +13,7 @@ export { clear, count, page } from './listing.ts'
 export { giveWayInTurn, merge } from './merges.ts'
 export { scan } from './ranges.ts'
 export { indexesOf } from './remote-indexes.ts'
+export { transact } from './transaction.ts'
 export { rangeIn } from './transaction-ranges.ts'
 
 export type LoadQueries = () => Promise<typeof import('./index.ts')>

@@ -18,9 +18,9 @@ import { ServerError } from '../errors.ts'
 import { partWeight } from '../limits.ts'
 import type { Remote } from '../reader.ts'
 import { backoffMs, wasNotRun } from '../retry.ts'
-import { conflictAfter } from '../transaction.ts'
 import type { WriteOptions } from '../types.ts'
 import { indexesOf, mayAddKeys, type RemoteIndexes } from './remote-indexes.ts'
+import { conflictAfter, retriesOf } from './transaction.ts'
 
 export async function writeOne(
   remote: Remote,
@@ -37,7 +37,8 @@ export async function writeOne(
 }
 
 export async function writeIndexed(remote: Remote, given: AtomicWrite, options: WriteOptions): Promise<PackedOutcome> {
-  const { transport, retries } = remote
+  const { transport } = remote
+  const retries = retriesOf(remote)
   const { operations } = given
   const read = { timeout: options.timeout, signal: options.signal, consistency: 'strong' } as const
   const indexes = operations.map((operation) => indexesFor(remote, operation))

@@ -15,10 +15,10 @@ import type { MergeOptions } from '../keyspace-types.ts'
 import { batchWeightMax, queuedMax } from '../limits.ts'
 import type { Remote } from '../reader.ts'
 import { backoffMs } from '../retry.ts'
-import { conflictAfter } from '../transaction.ts'
 import type { CallOptions, WriteOptions } from '../types.ts'
 import { findConflict, withEntries } from './indexed-write.ts'
 import { indexesOf } from './remote-indexes.ts'
+import { conflictAfter } from './transaction.ts'
 
 export interface QueuedMerge {
   readonly handle: RemoteKeyspace<unknown, unknown>

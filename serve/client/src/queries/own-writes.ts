@@ -2,8 +2,8 @@
 
 import { type DeclaredIndex, type Interval, type Placed, WriteOrder } from '@orbitkv/store/typed-queries'
 import { fromLatin1, toLatin1 } from '../encoding.ts'
-import type { RemoteTransaction } from '../transaction.ts'
 import type { Entry, ReadBytes } from '../types.ts'
+import type { RemoteTransaction } from './transaction.ts'
 
 const ordersOf = new WeakMap<RemoteTransaction, Map<string | undefined, WriteOrder<string>>>()
 

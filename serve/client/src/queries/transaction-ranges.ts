@@ -4,10 +4,10 @@ import { prefixEnd } from '@orbitkv/bytes/portable'
 import { checkInteger, checkNames, fromLatin1, refuseOption, toBytes } from '../encoding.ts'
 import { pageEntriesMax } from '../limits.ts'
 import { RemoteReader, readPage } from '../reader.ts'
-import { nameOf, type RemoteTransaction } from '../transaction.ts'
 import type { Entry, Page, RangeOptions, ReadBytes } from '../types.ts'
 import { withOwnWrites } from './own-writes.ts'
 import { scan } from './ranges.ts'
+import { nameOf, type RemoteTransaction } from './transaction.ts'
 
 export async function* rangeIn(tx: RemoteTransaction, options: RangeOptions): AsyncIterable<Entry<ReadBytes>> {
   checkInteger('limit', options.limit, 0)

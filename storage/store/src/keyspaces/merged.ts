@@ -2,6 +2,7 @@
 
 import { isPromise } from '@orbitkv/base'
 import { argumentErrors } from '../argument-errors.ts'
+import { indexErrors } from '../index-errors.ts'
 import { shown } from './schema.ts'
 import { deleteRecord } from './typed-rules.ts'
 
@@ -23,8 +24,7 @@ export function merged<Value>(
     })
   }
   if (result === deleteRecord) return undefined
-  if (result === undefined && value !== undefined)
-    throw argumentErrors.merge_without_result({ keyspace, key: shown(key) })
+  if (result === undefined && value !== undefined) throw indexErrors.merge_without_result({ keyspace, key: shown(key) })
   // `(user) => user.visits++` changes a member, and returns that member instead of the record.
   if (Object(value) === value && Object(result) !== result && result !== null) {
     throw argumentErrors.bad_argument({

@@ -22,8 +22,6 @@ import { shown } from './schema.ts'
 
 export { isBuiltIn } from '@orbitkv/codecs'
 export { checkOptionNames, checkWellFormed, optionNames } from '../options.ts'
-export { RetryQueues } from '../transactions/retry-queues.ts'
-export { RunningReads } from '../transactions/running-reads.ts'
 export type {
   KeepExpiryOption,
   KeyspaceEntry,

@@ -6,7 +6,7 @@
  * function returned.
  */
 
-import { argumentErrors } from '../argument-errors.ts'
+import { indexErrors } from '../index-errors.ts'
 
 /** The code that awaits a read resumes within this many microtasks of the read's end. */
 const resumingTicks = 4
@@ -42,7 +42,7 @@ export class RunningReads {
   }
 
   noteWrite(): void {
-    if (this.#hasReturned) this.#lateWrite ??= argumentErrors.transaction_not_awaited()
+    if (this.#hasReturned) this.#lateWrite ??= indexErrors.transaction_not_awaited()
   }
 
   /** Call it when the function has returned. `turn` resolves once the event loop has run all microtasks. */

@@ -3,10 +3,10 @@
 import { assert, hasCode, Mutex } from '@orbitkv/base'
 import { slotCount, slotOf } from '@orbitkv/routing/slots'
 import type { PackedEntry, PackedSnapshotRead } from '@orbitkv/wire'
-import type { NamedKeyspace } from './encoding.ts'
-import { optionalSnapshotMs } from './limits.ts'
-import { type Remote, RemoteSnapshot } from './reader.ts'
-import type { CallOptions, Query, ReadOptions } from './types.ts'
+import type { NamedKeyspace } from '../encoding.ts'
+import { optionalSnapshotMs } from '../limits.ts'
+import { type Remote, RemoteSnapshot } from '../reader.ts'
+import type { CallOptions, Query, ReadOptions } from '../types.ts'
 
 /** A read that takes a snapshot. */
 type FirstRead<Result> = () => Promise<PackedSnapshotRead<Result>>

@@ -7,9 +7,9 @@
 
 import { hasCode } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
-import { argumentErrors, RunningReads } from '@orbitkv/store/typed-rules'
+import { indexErrors, RetryQueues, RunningReads } from '@orbitkv/store/typed-queries'
 import type { PackedScan } from '@orbitkv/wire'
-import { type Condition, queueOf, writeAtomically } from './atomic-write.ts'
+import { type Condition, queueOf, writeAtomically } from '../atomic-write.ts'
 import {
   after,
   bytesFrom,
@@ -23,12 +23,11 @@ import {
   type Replaced,
   toBytes,
   toLatin1,
-} from './encoding.ts'
-import { clientErrors, ServerError } from './errors.ts'
-import { attemptsDefault, patientAttempts } from './limits.ts'
-import { BaseReader, entryOf, type Remote } from './reader.ts'
-import { backoffMs } from './retry.ts'
-import { ShardSnapshots } from './shard-snapshots.ts'
+} from '../encoding.ts'
+import { clientErrors, ServerError } from '../errors.ts'
+import { attemptsDefault, patientAttempts } from '../limits.ts'
+import { BaseReader, entryOf, type Remote } from '../reader.ts'
+import { backoffMs } from '../retry.ts'
 import type {
   Bytes,
   Entry,
@@ -38,7 +37,8 @@ import type {
   ReadOptions,
   Transaction,
   TransactOptions,
-} from './types.ts'
+} from '../types.ts'
+import { ShardSnapshots } from './shard-snapshots.ts'
 
 export async function transact<Result>(
   remote: Remote,
@@ -49,7 +49,8 @@ export async function transact<Result>(
   const { attempts = attemptsDefault, ack, timeout, signal } = options
   checkInteger('attempts', attempts, 1, 1000)
   if (typeof run !== 'function') throw clientErrors.bad_argument({ name: 'a transaction', expected: 'a function' })
-  const { retries, transport } = remote
+  const { transport } = remote
+  const retries = retriesOf(remote)
   const call = { ack, timeout, signal }
   let deadlineMs: number | undefined
   let conflicted: Execution | undefined
@@ -84,6 +85,11 @@ export async function transact<Result>(
   } finally {
     retries.leave(call)
   }
+}
+
+export function retriesOf(remote: Remote): RetryQueues<string> {
+  remote.retries ??= new RetryQueues(clock)
+  return remote.retries
 }
 
 export function conflictAfter(attempts: number): ServerError {
@@ -127,7 +133,7 @@ export class Execution {
 
   /** Resolves to the read that conflicted, if any. With `mayGiveWay`, so does one for which other transactions queue. */
   async commit(mayGiveWay: boolean): Promise<Condition | undefined> {
-    const { retries } = this.remote
+    const retries = retriesOf(this.remote)
     const operations = this.#operations
     if (operations.length === 0) return this.check()
     const queued = mayGiveWay && !retries.isEmpty && this.#conditions.find((read) => retries.mustJoin(queueOf(read)))
@@ -190,7 +196,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
   }
 
   #write(name: string, operation: Operation): void {
-    if (this.execution.isReadOnly) throw argumentErrors.transaction_read_only()
+    if (this.execution.isReadOnly) throw indexErrors.transaction_read_only()
     this.execution.reads.noteWrite()
     this.writes.set(name, after(this.writes.get(name), operation))
     this.written.push(name)
