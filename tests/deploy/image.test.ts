@@ -119,17 +119,12 @@ test("nobody is told to empty or repair a cluster node's directory", async (t) =
   assert.match(stderr, /of a cluster node; .*--url.*engine\.not_a_store/)
 })
 
-test("each of the image's addresses stays, and is reported with a remedy that works", async (t) => {
-  const { options, notes, configure } = container(t)
-  configure('redis.host = "127.0.0.1"\nhttp.port = 8443\nmonitoring.metrics_endpoint = "127.0.0.1:9479"')
-  const variables = (await notes()).map((note) => /set (\w+) to an empty string/.exec(note)![1])
-  assert.deepEqual(
-    variables.sort(),
-    Object.keys(image.env)
-      .filter((name) => !name.endsWith('_DIR'))
-      .sort(),
-  )
-  for (const name of variables) Object.assign(options.env, { [name]: '' })
+test("the file's addresses win over the image's", async (t) => {
+  const { run, notes, configure } = container(t)
+  const wanted = { 'redis.host': '127.0.0.1', 'http.port': 8443, 'monitoring.metrics_endpoint': '127.0.0.1:9479' }
+  configure(Object.entries(wanted).map(([key, value]) => `${key} = ${JSON.stringify(value)}\n`).join(''))
+  const { values } = JSON.parse(await run('config check --json'))
+  assert.partialDeepStrictEqual(Object.fromEntries(values.map(({ key, value }: Record<string, unknown>) => [key, value])), wanted)
   assert.deepEqual(await notes(), [])
 })
 

@@ -134,7 +134,7 @@ test('the check names each setting with which a start fails', { skip }, async (t
     [/requires a client CA bundle/, { HTTP_PORT: 0, HTTP_TLS: 'true', ...tls }],
     [/orders\.tls needs/, { ORDERS_FILE: 'orders.toml', ORDERS_PORT: 0, ORDERS_TLS: 'true' }],
     [/at most 2 workers/, { SERVER_SHARDS: 2, SERVER_WORKERS: 3 }],
-    [/backup\.target: .*key/, { BACKUP_TARGET: 'backups', BACKUP_KEY: 'short' }],
+    [/backup\.target = .*key/, { BACKUP_TARGET: 'backups', BACKUP_KEY: 'short' }],
     [/ENOTDIR/, { DATA_DIR: 'orders.toml' }],
   ]
   for (const [index, [reason, settings]] of cases.entries()) {

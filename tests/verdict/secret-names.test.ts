@@ -1,13 +1,13 @@
-/** The manual's rules for a user who must not learn the names of other users' keys hold for every command and every route. */
+/** A user with key patterns learns the names of other users' keys through no command and no route. */
 
 import assert from 'node:assert/strict'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { slotOf } from '@orbitkv/routing'
 import { Redis } from 'ioredis'
-import { root, temporaryFolder } from '../support/files.ts'
+import { temporaryFolder } from '../support/files.ts'
 import { startServer } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
 
@@ -16,8 +16,6 @@ const secretBytes = Buffer.from(secret)
 const spellings = ['payroll', secretBytes.toString('base64').slice(0, 8), secretBytes.toString('hex')]
 const showsSecret = (text: string): boolean => spellings.some((spelling) => text.includes(spelling))
 
-const guide = readFileSync(join(root, 'docs/operating/server.md'), 'utf8')
-const recipe = /If the names are secret, add `(.*?)`/.exec(guide)![1]
 const ordinary = '~shop:* +@all -@admin -@dangerous +info'
 
 const argumentLists = [
@@ -105,12 +103,12 @@ async function leaksOf(t: TestContext, rules: string, flags: readonly string[]):
 }
 
 for (const flags of [[], ['--shards=2']]) {
-  test(`the recipe keeps the names secret ${flags}`, async (t) => {
-    assert.deepEqual(await leaksOf(t, `${ordinary} ${recipe}`, flags), [])
+  test(`key patterns keep the names secret ${flags}`, async (t) => {
+    assert.deepEqual(await leaksOf(t, ordinary, flags), [])
   })
 }
 
-test('without the recipe, the names are as open as in Redis', async (t) => {
-  const leaks = await leaksOf(t, ordinary, [])
-  for (const name of ['scan', 'randomkey', 'cluster|getkeysinslot']) assert.ok(leaks.includes(name), leaks.join())
+test('the search finds the names that a user with all keys sees', async (t) => {
+  const leaks = await leaksOf(t, `${ordinary} ~*`, [])
+  for (const name of ['scan', 'cluster|getkeysinslot']) assert.ok(leaks.includes(name), leaks.join())
 })

@@ -40,7 +40,7 @@ export function start(worker: WorkerContext, ports: PeerPorts): Component {
   if (node !== undefined) assertDeclaredAgree(node, registry)
   const catchUp = async (timeoutMs: number): Promise<void> => {
     await store.refresh(timeoutMs)
-    if (worker.index === 0) await store.settle().catch((error: unknown) => store.warnOfUnsettled(error))
+    if (worker.index === 0) await store.settle()
   }
   return {
     async listen() {

@@ -35,6 +35,7 @@ export class UserStore implements SharedUsers {
   readonly #toEveryNode: (record: UsersVersion) => Promise<unknown>
   readonly #reloads = new Mutex()
   #inherited = ''
+  #isFailing = false
   /** The last state that was found to be settled. Finding that takes time in proportion to the number of users. */
   #settled: Pick<AccessRegistry, 'version' | 'declared'> | undefined
 
@@ -91,7 +92,7 @@ export class UserStore implements SharedUsers {
     return this.#reloads.run(async () => {
       const changes = this.#registry.declare(text)
       await Promise.all(this.#channels.map((channel) => channel?.call({ kind: 'declare', text })))
-      await this.settle().catch((error: unknown) => this.warnOfUnsettled(error))
+      await this.settle()
       return changes
     })
   }
@@ -111,7 +112,7 @@ export class UserStore implements SharedUsers {
   }
 
   /** Brings the record into line with this node's declaration. A standby leaves that to its promotion. */
-  async settle(): Promise<void> {
+  async #settle(): Promise<void> {
     const cluster = this.#cluster
     const registry = this.#registry
     if (!this.isUpgraded || this.isStandby || registry.users.isIncomplete) return
@@ -123,8 +124,15 @@ export class UserStore implements SharedUsers {
     if (cluster !== undefined && registry.version > 0) await markUsers(cluster)
   }
 
-  warnOfUnsettled(error: unknown): void {
-    this.#worker.logger.log('warn', 'cannot record the declared users in the store yet', error)
+  /** Call it again until it has worked. It never rejects, and logs the first of a run of failures. */
+  async settle(): Promise<void> {
+    try {
+      await this.#settle()
+      this.#isFailing = false
+    } catch (error) {
+      if (!this.#isFailing) this.#worker.logger.log('warn', 'cannot record the declared users in the store yet', error)
+      this.#isFailing = true
+    }
   }
 
   #inherit(): void {
