@@ -29,6 +29,11 @@ export function inheritedUsers(node: ClusterNode): string {
   return isMarked(node) ? '' : (node.shared.read(document)?.text ?? '')
 }
 
+/** The ACL text of the stored users while the store has no record. A recovery that has lost the record must not open the cluster. */
+export function usersWithoutRecord(node: ClusterNode): string {
+  return isMarked(node) && node.client.config.recoveries ? mark : inheritedUsers(node)
+}
+
 export async function markUsers(node: ClusterNode): Promise<void> {
   // The swap loses only to another node that writes the mark.
   if (!isMarked(node)) await node.shared.swap(document, mark, node.shared.read(document)?.version ?? 0)

@@ -14,7 +14,7 @@ import { clusterHandle, clusterOf } from '../cluster/handle.ts'
 import type { WorkerContext } from '../component.ts'
 import { onEveryNode } from '../console/every-node.ts'
 import { channelOver, type PeerPorts } from '../workers/ports.ts'
-import { inheritedUsers, isMarked, markUsers, mayHaveRecord } from './coordinator.ts'
+import { inheritedUsers, isMarked, markUsers, mayHaveRecord, usersWithoutRecord } from './coordinator.ts'
 import { readRecord, swapRecord } from './record.ts'
 
 type Message =
@@ -36,6 +36,8 @@ export class UserStore implements SharedUsers {
   readonly #reloads = new Mutex()
   #inherited = ''
   #isFailing = false
+  /** Whether a forced recovery or a promotion has left the store with an older record than this worker has. */
+  #isAhead = false
   /** The last state that was found to be settled. Finding that takes time in proportion to the number of users. */
   #settled: Pick<AccessRegistry, 'version' | 'declared'> | undefined
 
@@ -105,7 +107,9 @@ export class UserStore implements SharedUsers {
     const mayHaveOne = cluster === undefined || (mayHaveRecord(cluster) && (this.isUpgraded || isMarked(cluster)))
     if (!mayHaveOne) return this.#inherit()
     const consistency = this.isStandby ? 'eventual' : 'strong'
-    const found = await readRecord(this.#worker.router, registry.version, { timeoutMs, consistency })
+    const { version } = registry
+    const found = await readRecord(this.#worker.router, version, { timeoutMs, consistency })
+    this.#isAhead = (found?.version ?? 0) < version
     if (found !== undefined) registry.receive(found)
     // A standby copies the mark sooner than the record.
     else if (!(this.isStandby && isMarked(cluster!))) this.#inherit()
@@ -116,6 +120,7 @@ export class UserStore implements SharedUsers {
     const cluster = this.#cluster
     const registry = this.#registry
     if (!this.isUpgraded || this.isStandby || registry.users.isIncomplete) return
+    if (this.#isAhead) await registry.update(() => {})
     const { version, declared } = registry
     if (version !== this.#settled?.version || declared !== this.#settled.declared || version === 0) {
       if (registry.isSettled) this.#settled = { version, declared }
@@ -137,7 +142,7 @@ export class UserStore implements SharedUsers {
 
   #inherit(): void {
     const cluster = this.#cluster
-    const text = cluster === undefined ? '' : inheritedUsers(cluster)
+    const text = cluster === undefined ? '' : usersWithoutRecord(cluster)
     if (this.#registry.users.isIncomplete || text !== this.#inherited) this.#registry.inherit(text)
     this.#inherited = text
   }
