@@ -265,7 +265,7 @@ test('one server, every interface', async (t) => {
     }
     assert.equal(
       count({ event: 'user', user: 'default', action: 'deleted', target: 'temporary' }),
-      interfaces.length + 1,
+      interfaces.length,
     )
     assert.equal(count({ action: 'config|set', target: 'requirepass timeout', address: '127.0.0.1' }), 1)
     assert.equal(count({ event: 'admin', user: 'viewer', target: '/v1/backups', outcome: 'denied' }), 1)

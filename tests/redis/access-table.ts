@@ -86,7 +86,8 @@ const probes: readonly Command[] = [
   ['AUTH', 'x'],
   ['HELLO'],
   ['PING'],
-  ['FLUSHALL'],
+  // FLUSHALL is left out, since it needs all keys here.
+  ['SAVE'],
   ['nosuch', 'a'],
   ['CONFIG', 'nosuch'],
   ['GET'],
