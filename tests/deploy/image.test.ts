@@ -122,9 +122,16 @@ test("nobody is told to empty or repair a cluster node's directory", async (t) =
 test("the file's addresses win over the image's", async (t) => {
   const { run, notes, configure } = container(t)
   const wanted = { 'redis.host': '127.0.0.1', 'http.port': 8443, 'monitoring.metrics_endpoint': '127.0.0.1:9479' }
-  configure(Object.entries(wanted).map(([key, value]) => `${key} = ${JSON.stringify(value)}\n`).join(''))
+  configure(
+    Object.entries(wanted)
+      .map(([key, value]) => `${key} = ${JSON.stringify(value)}\n`)
+      .join(''),
+  )
   const { values } = JSON.parse(await run('config check --json'))
-  assert.partialDeepStrictEqual(Object.fromEntries(values.map(({ key, value }: Record<string, unknown>) => [key, value])), wanted)
+  assert.partialDeepStrictEqual(
+    Object.fromEntries(values.map(({ key, value }: Record<string, unknown>) => [key, value])),
+    wanted,
+  )
   assert.deepEqual(await notes(), [])
 })
 

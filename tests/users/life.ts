@@ -44,12 +44,13 @@ interface Pass {
 const names = ['ada', 'bob', 'default']
 const rights = ['~*', '&*', '+@all']
 
-export async function live(deployment: Deployment, seed: number, stepCount: number): Promise<void> {
+/** `steps` is their number, or the kind of each: `command`, `edit`, `restart` or the name of an event. */
+export async function live(deployment: Deployment, seed: number, steps: number | readonly string[]): Promise<void> {
   const life = new Life(deployment, new Random(seed))
   life.writeFile()
   await deployment.start()
   try {
-    for (let step = 0; step < stepCount; step++) await life.check(await life.step())
+    for (const kind of typeof steps === 'number' ? Array(steps) : steps) await life.check(await life.step(kind))
   } catch (error) {
     throw new Error(`seed ${seed}, after: ${life.story.join('; ')}`, { cause: error })
   } finally {
@@ -73,11 +74,12 @@ class Life {
   }
 
   /** Resolves to the name whose passwords are worth the slow login of the etcd API. */
-  async step(): Promise<string> {
+  async step(chosen: string | undefined): Promise<string> {
     const random = this.#random
     const { doors, events } = this.#deployment
     const name = random.pick(names)
-    const kind = random.pick(['command', 'command', 'command', 'edit', 'edit', 'restart', 'event'])
+    const drawn = chosen ?? random.pick(['command', 'command', 'command', 'edit', 'edit', 'restart', 'event'])
+    const kind = drawn in events ? 'event' : drawn
     if (kind === 'command') await this.#command(name)
     if (kind === 'edit') {
       this.#edit(name)
@@ -89,7 +91,7 @@ class Life {
       await this.#deployment.restart(() => random.chance(2) && this.#edit(name))
     }
     if (kind === 'event') {
-      const event = random.pick(Object.keys(events))
+      const event = chosen ?? random.pick(Object.keys(events))
       this.story.push(event)
       await events[event](() => this.#command(name))
     }
