@@ -3,8 +3,8 @@
  * which it was opened, and a script may not be able to read them. So the page asks the server for a digest of those that it sends now.
  */
 
-import { portableClock as clock } from '@orbitkv/runtime/portable'
 import type { Api } from '@orbitkv/client'
+import { portableClock as clock } from '@orbitkv/runtime/portable'
 
 /** The members of the client's `Channel` and `Link` that the watch uses. */
 interface Channel {

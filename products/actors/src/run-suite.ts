@@ -13,7 +13,8 @@ export async function runWorld(t: TestContext, options: object = {}, settings: P
   const world = new World(t)
   await world.open([type, Counter], settings)
   // A method does not overlap itself, so synchronous scripts, which act beside the runs, use another.
-  const call = (code: Script, actor = 'a') => world.actors.get(type, actor)[isAsyncFunction(code) ? 'run' : 'other'](script(code))
+  const call = (code: Script, actor = 'a') =>
+    world.actors.get(type, actor)[isAsyncFunction(code) ? 'run' : 'other'](script(code))
   const runs = () => runsOf(world.actors)
   return {
     world,

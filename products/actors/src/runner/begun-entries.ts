@@ -3,8 +3,8 @@
 import { assert } from '@orbitkv/base'
 import type { EntryRequest } from '../journal-types.ts'
 import { describe, misuse } from './entry-requests.ts'
-import type { Work } from './running-steps.ts'
 import { HiddenRaces } from './hidden-races.ts'
+import type { Work } from './running-steps.ts'
 import { WatchedPromise } from './watched-promise.ts'
 
 export interface BegunEntry extends PromiseWithResolvers<unknown> {
@@ -80,7 +80,15 @@ export class BegunEntries {
       if (combinator !== undefined) this.#onCombined(entry, combinator)
       onUse()
     }).handled()
-    const entry: BegunEntry = { ...pending, promise, index: this.reached++, request, work, stretch, isLate: this.isCancelled }
+    const entry: BegunEntry = {
+      ...pending,
+      promise,
+      index: this.reached++,
+      request,
+      work,
+      stretch,
+      isLate: this.isCancelled,
+    }
     this.#open.set(entry.index, entry)
     return entry
   }

@@ -27,7 +27,8 @@ export class HiddenRaces {
       return
     }
     this.#combinators.add(combinator)
-    const isWait = rival?.request.kind === 'signal' && !rival.request.name.startsWith(childSignal) && rival.promise.isAwaited
+    const isWait =
+      rival?.request.kind === 'signal' && !rival.request.name.startsWith(childSignal) && rival.promise.isAwaited
     // `Promise.all` passes functions that look the same, so only the stack tells a race.
     if ((isWait || this.#races.size > 0) && /\.(race|any) \(<anonymous>\)/.test(new Error().stack ?? '')) {
       this.#races.set(combinator, isWait ? rival : undefined)

@@ -523,7 +523,10 @@ export class Journal {
     recording.add({ kind: 'commit' })
     const requests = this.entries.takeRequests()
     // An older wait for the same signal may have lost a race within an async function, where that cannot be seen.
-    const awaited = this.entries.takers(this.calls.isBusy).sort((a, b) => b.stretch - a.stretch).map(({ index }) => index)
+    const awaited = this.entries
+      .takers(this.calls.isBusy)
+      .sort((a, b) => b.stretch - a.stretch)
+      .map(({ index }) => index)
     const activity = this.#activity
     this.mayStall =
       activity === 'idle' &&
