@@ -13,6 +13,24 @@ const newProject = 'npm pkg set type=module; npm install /path/to/orbitkv.tgz va
 const typedGuides = 'cache client durability expiry keyspaces readers records sharing strict transactions watch'
 const printingGuides = `${typedGuides.replace('client ', '')} level orders operating/backup`
 
+const webVisitor = `import { once } from 'node:events'
+import { createServer } from 'node:http'
+import { openActors } from 'orbitkv/actors'
+import { actorHandler } from 'orbitkv/actors/http'
+import { actorsOf, createClient } from 'orbitkv/client'
+import { Assistant } from './assistant.ts'
+import { User } from './login.ts'
+
+const types = [User, Assistant]
+const server = createServer(actorHandler(await openActors('data', { actors: types }), { types }).node)
+await once(server.listen(0, '127.0.0.1'), 'listening')
+const actors = actorsOf(createClient('http://127.0.0.1:' + server.address().port, { transport: 'http' }))
+const credentials = await actors.get(User, 'ann').logIn('the first password')
+await actors.get(User, 'ann').logIn('another password').catch(({ message }) => console.log(message))
+console.log(await actors.get(Assistant, 'ann', { credentials }).history())
+process.exit()
+`
+
 function blocksOf(page: string, language: string): string[] {
   return Array.from(page.matchAll(new RegExp(`^\`{3}${language}\\n(.*?)^\`{3}`, 'gms')), ([, block]) => block)
 }
@@ -133,6 +151,14 @@ released('the examples compile, and run as their README says', async (reader, re
   const [match, serve] = blocksOf(read('examples/README.md'), 'sh')[0].trimEnd().split('\n').slice(-2)
   await reader.run(match)
   await reader.start(reader.localize(`${serve} --orders-port 0`))
+})
+
+released('a visitor of the web examples logs in, and reaches the assistant', async (reader, read) => {
+  await reader.run(newProject)
+  for (const name of ['login.ts', 'assistant.ts']) save(reader, name, read(`examples/actors/web/${name}`))
+  save(reader, 'visitor.ts', webVisitor)
+  const printed = await reader.run('SESSION_SECRET=0123456789abcdef node visitor.ts')
+  assert.match(printed, /wrong password.*\n\[\]\n$/)
 })
 
 checkSteps()
