@@ -33,7 +33,7 @@ function intercept(t: TestContext, db: Client, around: (send: Send, count: numbe
   const send = api.send.bind(api)
   let count = 0
   t.mock.method(api, 'send', (...[request, attempt, options]: Parameters<typeof send>) =>
-    /^\/v1\/(txn|packed\/write)/.test(request.url)
+    /^\/v1\/(txn|packed\/write|leases)/.test(request.url)
       ? around(() => send(request, { ...attempt, deadlineMs: Infinity, isOver: false }, options), ++count)
       : send(request, attempt, options),
   )
@@ -49,6 +49,15 @@ function delay(t: TestContext, db: Client, number = 1): Send {
   })
   return () => late().catch(() => {})
 }
+
+testBoth('a late copy of a grant does not bring back a lease that has ended', async (t) => {
+  const { db } = await start(t)
+  const deliver = delay(t, db)
+  const lease = await db.leases.grant(minute)
+  await db.leases.revoke(lease)
+  await deliver()
+  await assert.rejects(db.leases.keepAlive(lease), { code: 'store.no_such_lease' })
+})
 
 const writes: Record<string, (db: Client) => Promise<unknown>> = {
   put: (db) => db.put('a', 'old'),

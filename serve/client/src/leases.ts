@@ -1,5 +1,6 @@
 /**
- * The lease API. The client picks each lease's id at random, so that a retried grant does not create a second lease.
+ * The lease API. Each attempt of a grant picks a new id at random, so that its late copy cannot bring back a lease that has ended.
+ * An attempt without a reply leaves at most an empty lease, which expires.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -15,9 +16,14 @@ export function remoteLeases(transport: Transport): Leases {
   }
   return {
     async grant(ttl, options) {
-      const id = (realRandomUint32() >>> 12) * 2 ** 32 + realRandomUint32() + 1
-      await call({ method: 'PUT', path: pathOf(id), query: { ttl } }, options)
-      return id
+      const request = { method: 'PUT' as const, path: '', query: { ttl }, runAttempt }
+      async function runAttempt<Reply>(send: (headers: Record<string, string>) => Promise<Reply>): Promise<Reply> {
+        const id = (realRandomUint32() >>> 12) * 2 ** 32 + realRandomUint32() + 1
+        request.path = pathOf(id)
+        await send({})
+        return id as Reply
+      }
+      return call<number>(request, options)
     },
     async keepAlive(id, options) {
       return (await call<{ ttl: number }>({ method: 'POST', path: `${pathOf(id)}/keepalive` }, options)).ttl
