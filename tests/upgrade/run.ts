@@ -3,4 +3,5 @@
 await import('./stored-data.ts')
 await import('./old-clusters.ts')
 await import('./runs.ts')
+await import('./users.ts')
 await import('./manual/programs.ts')
