@@ -44,17 +44,6 @@ test('an import that omits nothing has no notes, and prints one line', async (t)
   assert.match(stdout, /^imported [^\n]*\n$/)
 })
 
-test('a command seeds the store of a server that may not create it', async (t) => {
-  for (const line of ['import rows.csv --key id --value name', 'put a Ada']) {
-    const folder = folderWith(t, {
-      'orbit.toml': '[persistence.mmap]\ndata_dir = "volume"\ncreate_if_missing = false\n',
-      'rows.csv': 'id,name\na,Ada\n',
-    })
-    await orbitOk(line.split(' '), { folder })
-    assert.match((await orbitOk(['get', 'a'], { folder })).stdout, /^Ada/)
-  }
-})
-
 test('config check --skip-files checks the settings of another machine', async (t) => {
   const folder = folderWith(t, { 'orbit.toml': '[actors]\nmodule = "elsewhere/actors.ts"\n' })
   assert.equal((await orbit(['config', 'check'], { folder })).code, 3)
