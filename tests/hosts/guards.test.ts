@@ -23,9 +23,17 @@ const Report = defineActor({
   onRequest: (ctx) => new Response(String(ctx.caller)),
   methods: {},
 })
+const Inbox = defineActor({
+  name: 'inbox',
+  state,
+  authenticate: ({ cookies }) => cookies?.session,
+  authorize: ({ id, caller }) => id === caller,
+  methods: { who: (ctx) => ctx.caller, deliver: (ctx) => ctx.emit('mail') },
+})
 
-async function application(t: TestContext): Promise<string> {
-  const types = [Admin, Lobby, Report]
+/** Each request and handshake gets the jar's present cookie, as in a browser. */
+async function application(t: TestContext, jar: { cookie?: string } = {}): Promise<string> {
+  const types = [Admin, Lobby, Report, Inbox]
   const actors = await mountActors(t.name, { actors: types, store: { backend: 'memory' } })
   t.after(() => actors.close())
   const handler = actorHandler(actors, { types })
@@ -35,6 +43,8 @@ async function application(t: TestContext): Promise<string> {
       : handler.node(request, response),
   )
   server.on('upgrade', handler.upgrade)
+  for (const event of ['request', 'upgrade'])
+    server.prependListener(event, ({ headers }) => Object.assign(headers, { ...jar, ...headers }))
   return `${url}/orbit`
 }
 
@@ -48,7 +58,28 @@ for (const transport of ['http', 'websocket'] as const) {
     })
     await assert.rejects(remote.call('lobby', 'a', 'fail'), ({ message }) => !message.includes('password'))
   })
+
+  test(`a page stops following and calling as a user whose cookie is gone, over ${transport}`, async (t) => {
+    const jar = { cookie: 'session=ann' }
+    const page = actorsOf(clientOf(t, await application(t, jar), { transport }))
+    const mails = page.subscribe(Inbox, 'ann')
+    await mails.ready
+    await page.get(Inbox, 'ann').deliver()
+    await mails.next()
+    jar.cookie = 'session=bob'
+    await assert.rejects(mails.next(), { code: 'actors.forbidden' })
+    assert.equal(await page.get(Inbox, 'bob').who(), 'bob')
+  })
 }
+
+test('the reply of a call through a connection has the position of the last event', async (t) => {
+  const connection = actorsOf(clientOf(t, await application(t, { cookie: 'session=ann' }))).connect(Inbox, 'ann')
+  const positions: string[] = []
+  await connection.ready
+  await connection.actor.deliver()
+  await connection.positioned!((position) => positions.push(position)).who()
+  assert.deepEqual(positions, [(await connection.next()).value.id])
+})
 
 test('two guests without cookies are two callers', async (t) => {
   const url = await application(t)

@@ -142,7 +142,7 @@ test('a WebSocket passes the middleware again each minute, and takes its new hea
   writeFrame(frame, frameTypes.request, 1, ['GET', '/v1/actors/inbox/a/events', {}], '')
   socket.send(frame.written())
   await once(socket, 'message')
-  for (const [mail, expected] of Object.entries({ first: 'first', private: 'actors.method_failed' })) {
+  for (const [mail, expected] of Object.entries({ first: 'first', private: 'the reason is not public' })) {
     await passMinute(socket)
     await actors.advance(15_000)
     await deliver(mail)
@@ -151,7 +151,7 @@ test('a WebSocket passes the middleware again each minute, and takes its new hea
   }
   sessions.set('s1', 'banned')
   await Promise.all([once(socket, 'close'), passMinute(socket)])
-  assert.doesNotMatch(received, /private/)
+  assert.doesNotMatch(received, /private|no guests/)
 })
 
 test('an HTTP subscription with a cookie ends after a minute, with an error that its client retries', async (t) => {

@@ -7,7 +7,7 @@ import { type Api, type ApiCall, type Client, clientErrors } from '@orbitkv/clie
 import { actorsOf } from './client-actors.ts'
 
 const actorsWith = (write: (call: ApiCall) => Promise<unknown>) =>
-  actorsOf({ api: { write } as unknown as Api } as Client)
+  actorsOf({ api: { write, nodes: { home: { origin: 'http://127.0.0.1' } } } as unknown as Api } as Client)
 
 /** Actors whose calls never end. `sent` has the method of each request, in the order of sending. */
 function silentActors() {

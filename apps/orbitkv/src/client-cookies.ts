@@ -46,18 +46,17 @@ export class CookieWatch {
   /** Call it with 1 when a stream has opened, and with -1 when that has ended. */
   countStream(by: 1 | -1): void {
     this.#streams += by
-    if (!this.#isWatching) void this.#watch()
+    if (this.#isWatching) return
+    // A stream over HTTP cannot be asked for its cookies, so the first check records them.
+    if (this.#transport.nodes.home.socket === undefined) this.#checkedAtMs = -Infinity
+    void this.#watch()
   }
 
   async #watch(): Promise<void> {
-    this.#isWatching = true
-    // A stream over HTTP cannot be asked for its cookies, so the first check records them.
-    if (this.#transport.nodes.home.socket === undefined) this.#checkedAtMs = -Infinity
-    while (this.#streams > 0) {
-      await this.check()
-      await new Promise<void>((resolve) => clock.after(intervalMs / 10, resolve))
-    }
-    this.#isWatching = false
+    this.#isWatching = this.#streams > 0
+    if (!this.#isWatching) return
+    await this.check()
+    clock.after(intervalMs / 10, () => void this.#watch())
   }
 
   #start(): void {

@@ -160,7 +160,7 @@ test('output reaches the caller and subscribers while the method runs, and a ret
       streamed.open()
     },
   })
-  const events = actors.subscribe(Writer, 'a', options('subscriber'))
+  const events = actors.subscribe(Writer, 'a', { onOutput: options('subscriber').onOutput })
   const plain = actors.subscribe(Writer, 'a')
   await Promise.all([events.ready, plain.ready])
   await actors.get(Writer, 'a').begin()

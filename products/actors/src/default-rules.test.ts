@@ -101,9 +101,11 @@ test('a stored state gets the properties that a deploy adds', async (t) => {
   const Limited = defineActor({
     name: 'counter',
     state: () => ({ n: 0, limit: 100 }),
-    methods: { read: (ctx) => ({ ...ctx.state }) },
+    methods: { read: (ctx) => ({ ...ctx.state }), lift: (ctx) => Reflect.deleteProperty(ctx.state, 'limit') },
   })
-  assert.deepEqual(await (await world.open([Limited])).get(Limited, 'a').read(), { n: 5, limit: 100 })
+  const limited = (await world.open([Limited])).get(Limited, 'a')
+  await assert.rejects(limited.lift(), /property limit.*set it to null/)
+  assert.deepEqual(await limited.read(), { n: 5, limit: 100 })
 })
 
 test('a parent keeps what it has noted about finished children, and its cancellation reaches the present one', async (t) => {

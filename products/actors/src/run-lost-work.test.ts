@@ -123,8 +123,8 @@ test('a stop leaves the queued once steps to the next start', async (t) => {
   assert.deepEqual([sent, world.errors], [5, []])
 })
 
-test('a call that arrives while the start of a once step commits still runs before it', async (t) => {
-  const { world, call, script, runs } = await runWorld(t)
+test('a call that arrives while an exclusive run commits the start of a once step still runs before it', async (t) => {
+  const { world, call, script, runs } = await runWorld(t, { exclusive: ['run'] })
   const log: string[] = []
   const send = script((ctx) => ctx.step('send', () => log.push('step'), { once: true }))
   const started = call((ctx) => ctx.start('job', { method: 'run', args: [send] }))

@@ -95,6 +95,7 @@ for (const reentrant of [false, true]) {
     const job = actors.get(Job, 'a')
     const [time] = await Promise.all([job.outer(300), actors.advance(1000)])
     assert.equal(time, 300)
-    await Promise.all([assert.rejects(job.inner(dayMs), { code: 'actors.deadline_exceeded' }), actors.advance(dayMs)])
+    const [later] = await Promise.all([job.inner(dayMs), actors.advance(dayMs)])
+    assert.equal(later, 1000 + dayMs)
   })
 }

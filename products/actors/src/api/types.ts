@@ -226,8 +226,6 @@ export interface AuthenticationRequest {
   readonly repetition?: { readonly caller: unknown } | undefined
 }
 
-type Nobody = undefined | null | false
-
 export interface RetryPolicy {
   readonly attempts?: number
   readonly retryDelay?: number
@@ -324,7 +322,9 @@ export interface ActorDefinition<
    * it before `methods`, so that its type is inferred. A network error, or an error with `retry: 'later'`, reports an
    * outage instead, and the client tries again.
    */
-  readonly authenticate?: (request: AuthenticationRequest) => Caller | Nobody | PromiseLike<Caller | Nobody>
+  readonly authenticate?: (
+    request: AuthenticationRequest,
+  ) => Caller | undefined | null | false | PromiseLike<Caller | undefined | null | false>
   /**
    * The property of the result of `authenticate` that identifies a caller, such as `user`. A call with an
    * `idempotencyKey` can then be repeated or cancelled after other properties have changed. Default: the whole result.
