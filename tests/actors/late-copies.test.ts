@@ -24,7 +24,8 @@ test('a shard remembers a call until its deadline, and refuses it afterwards', a
   ])
   try {
     const { url } = server.listeners.http
-    await using client = await connect(url, { timeout: 60_000 })
+    const client = await connect(url, { timeout: 60_000 })
+    t.after(() => client.close())
     const counter = actorsOf(client).get(Counter, 'a')
     assert.equal(await counter.add(1), 1)
     const headers = {

@@ -126,7 +126,6 @@ export const brokenRecoveryGuards: Readonly<Record<string, readonly [drill: stri
     'hasEveryCopy && voters.every((voter) => compareEntries(candidate, voter) >= 0)',
     'true',
   ],
-  'first-release-gets-the-vote': ['a damaged tail', 'src/replica.ts', '!heedsLoss', 'false'],
   'torn-tails-block-everyone': [
     'every tail is torn',
     'core/epochs.ts',

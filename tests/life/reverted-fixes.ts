@@ -67,8 +67,8 @@ export const drilledFixes: Readonly<Record<string, readonly [DrilledCanary, ...E
   'new-leader-archives-nothing': [
     { drill: 'a new leader continues the archive from the log that it has kept', violation: /is missing/ },
     'restore/src/service.ts',
-    'await archive.catchUp(signal)',
-    'return',
+    'archive.catchUp(signal)',
+    'undefined',
   ],
   'followers-keep-no-log': [
     { drill: 'a new leader continues the archive from the log that it has kept', violation: /is missing/ },

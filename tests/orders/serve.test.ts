@@ -148,7 +148,7 @@ test('a sharded server over HTTP and gRPC', async (t) => {
       details: /^orders.bad_request: side/,
     })
     const stream = client.executeStream!(metadataOf('bob'))
-    for (const [type, more] of Object.entries({ AMEND: { quantity: '5', version: 1 }, REDUCE: { quantity: '1' } })) {
+    for (const [type, more] of Object.entries({ AMEND: { quantity: '5', version: 1 }, REDUCE: { quantity: '1', version: 2 } })) {
       stream.write({ commands: [{ type: `COMMAND_TYPE_${type}`, instrument, id: 3, ...more }] })
     }
     stream.end()
@@ -158,7 +158,7 @@ test('a sharded server over HTTP and gRPC', async (t) => {
     )
     const { results } = await grpc('matcher', 'execute', {
       commands: [
-        { type: 'COMMAND_TYPE_FILL', instrument, id: 3, quantity: '1', price: '101' },
+        { type: 'COMMAND_TYPE_FILL', instrument, id: 3, quantity: '1', price: '101', reportId: 'r' },
         { type: 'COMMAND_TYPE_EXPIRE', instrument, id: 99 },
       ],
     })

@@ -191,7 +191,8 @@ test('a server before 0.10.0 gets one clear error, from connect and from the fir
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
   const refusal = { code: 'client.unsupported', message: /release 0\.10\.0 or later/ }
   await assert.rejects(clientOf(t, url), refusal)
-  await using lazy = createClient(url, { transport: 'http' })
+  const lazy = createClient(url, { transport: 'http' })
+  t.after(() => lazy.close())
   await assert.rejects(lazy.put('a', ''), refusal)
 })
 

@@ -1,3 +1,9 @@
+/**
+ * Converts records of storage format version 1 to the current format, whenever they are read. Spec: docs/formats/orders-v1.md
+ *
+ * Amounts in version 1 always use the instrument's original scales (`firstScales`).
+ */
+
 import { eventTypes, type OrderState, type Side, sides, states } from '../types.ts'
 import {
   beginEvent,
