@@ -81,6 +81,7 @@ export type {
   Snapshot,
   SnapshotOptions,
   StandardSchema,
+  Store as BaseStore,
   StoreStats,
   Transaction,
   TransactOptions,
