@@ -246,7 +246,8 @@ test('a connection opens during a step, unless it has a hook, and ends after it'
     void page.ready.then(() => (isOpen = true))
     await world.pass(100)
     assert.equal(isOpen, opensAtOnce)
-    if (isOpen) {
+    // Without the list, `peek` waits for the step of an exclusive run.
+    if (isOpen && !('shared' in options)) {
       const count = script((ctx) => ctx.connections().length)
       assert.equal(await Object(page.actor).peek(count), 1)
       page.close()
