@@ -18,16 +18,16 @@ type Checked = Configuration & { readonly verdict?: Verdict }
 export async function config(context: Context): Promise<number> {
   const { args, clock, env, output, json } = context
   const isShow = args.operand(0) === 'show'
-  const isStrict = args.on('strict')
-  if (isShow && isStrict) throw cliErrors.flag_not_here({ flag: '--strict', what: '`orbit config show`' })
+  const failsOnNotes = args.on('strict')
+  if (isShow && failsOnNotes) throw cliErrors.flag_not_here({ flag: '--strict', what: '`orbit config show`' })
   const config: Checked =
     isShow || args.on('skip-files')
       ? context.config
-      : await (await import('./config-files.ts')).checkFiles(context.config, clock, env, { triesPorts: isStrict })
-  const failed = config.faults.length > 0 || (isStrict && config.notes.length > 0)
-  if (json) await output.json(configJson(config, isStrict, failed))
+      : await (await import('./config-files.ts')).checkFiles(context.config, clock, env, { triesPorts: failsOnNotes })
+  const failed = config.faults.length > 0 || (failsOnNotes && config.notes.length > 0)
+  if (json) await output.json(configJson(config, failsOnNotes, failed))
   else if (isShow) await output.text(configToml(config, recordComments(config)))
-  else await output.lines(checkLines(context, config, isStrict))
+  else await output.lines(checkLines(context, config, failsOnNotes))
   // `show` still prints the valid settings, and reports the errors on standard error.
   if (failed && !json && isShow) for (const fault of config.faults) context.notes.line(`orbit: ${faultLine(fault)}`)
   return failed ? exitCodes.config.code : exitCodes.ok.code
@@ -43,7 +43,7 @@ function recordComments(config: Configuration): ReadonlyMap<string, string> {
 }
 
 /** The findings come last, because the table of values fills several screens. */
-function checkLines({ output: { styles } }: Context, config: Checked, isStrict: boolean): string[] {
+function checkLines({ output: { styles } }: Context, config: Checked, failsOnNotes: boolean): string[] {
   const { faults, notes, verdict } = config
   const acted = [...config.values.values()].filter(
     ({ key, origin }) => key.later === undefined || origin.kind !== 'default',
@@ -58,7 +58,7 @@ function checkLines({ output: { styles } }: Context, config: Checked, isStrict: 
   const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
   let result = styles.good('ok')
   if (faults.length > 0) result = styles.bad(counted(faults.length, 'error'))
-  else if (isStrict && notes.length > 0) result = styles.bad(counted(notes.length, 'note'))
+  else if (failsOnNotes && notes.length > 0) result = styles.bad(counted(notes.length, 'note'))
   const sections = [
     table([['key', 'value', 'from'], ...acted.map((value) => [value.key.path, shownValue(value), value.origin.label])]),
     verdict === undefined || faults.length > 0 ? [] : entranceLines(verdict),
@@ -92,7 +92,7 @@ function shownValue({ key, value }: EffectiveValue): string {
   return value === '' ? '""' : escapeText(valueWithoutSecrets(String(value)))
 }
 
-function configJson(config: Checked, isStrict: boolean, failed: boolean): unknown {
+function configJson(config: Checked, failsOnNotes: boolean, failed: boolean): unknown {
   const recorded = recordedValues(config)
   return {
     ok: !failed,
@@ -112,7 +112,7 @@ function configJson(config: Checked, isStrict: boolean, failed: boolean): unknow
       acts: key.later === undefined,
       recorded: recorded.get(key.path),
     })),
-    verdict: isStrict && config.verdict ? verdictJson(config, config.verdict) : undefined,
+    verdict: failsOnNotes && config.verdict ? verdictJson(config, config.verdict) : undefined,
   }
 }
 
