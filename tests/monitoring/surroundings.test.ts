@@ -53,8 +53,9 @@ test('a server names each lost file, and its remedy keeps the data', { skip: noP
   await assert.rejects(first.redis.set('refused', ''))
   assert.equal((await fetch(new URL('/readyz', first.listeners.metrics))).status, 503)
   assertFires(['OrbitStoreFailed', 'OrbitNodeProblem/cannot-restart'], await scrape({ one: first.listeners.metrics }))
-  await first.redis.acl('SETUSER', 'ada')
-  await eventually(() => fs.readFileSync(join(folder, 'audit.log'), 'utf8').includes('ada'))
+  await assert.rejects(first.redis.acl('SETUSER', 'ada'), /was removed, moved or replaced/)
+  await first.redis.config('SET', 'maxclients', '500')
+  await eventually(() => fs.readFileSync(join(folder, 'audit.log'), 'utf8').includes('maxclients'))
   writeFiles()
   await first.stop('SIGKILL')
 
