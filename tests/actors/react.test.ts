@@ -46,6 +46,13 @@ function Posts({ id }) {
   useActor(posting, 'room', id, { onOpen: async (room) => setPosts(await room.posts().finally(() => log.push('settled ' + id))) ?? 'a result' })
   return posts
 }
+// The load has seen the events up to 2.
+const positioned = (onPosition) => ({ posts: async () => (onPosition('2'), ['one', 'two']) })
+const listing = { connect: (_, id, options) => ({ ...open(id, options), positioned }) }
+function List() {
+  const reduce = (posts, { data }) => [...posts, data]
+  return useActor(listing, 'room', 'list', { onOpen: (room) => room.posts(), reduce, onEvent: ({ id }) => log.push(id) }).data?.join(' ')
+}
 const root = createRoot(document.body.appendChild(document.createElement('main')))
 const show = (id, label) => root.render(createElement(Room, { id, label }))
 globalThis.run = async () => {
@@ -66,6 +73,8 @@ globalThis.run = async () => {
     () => root.render(createElement(Posts, { id: 'slow' })),
     () => root.render(createElement(Posts, { id: 'quick' })),
     () => slowReply.resolve('slow'),
+    () => root.render(createElement(List)),
+    () => ['two', 'three'].forEach((data, index) => streams.list.control.enqueue({ id: String(index + 2), data })),
     () => root.unmount(),
   ]) {
     await act(async () => step())
@@ -96,6 +105,8 @@ test('the hooks follow their props, use the latest callbacks and reopen after mi
     'none, close d, close watch, open slow',
     'quick, close slow, open quick, settled quick',
     'quick, settled slow, settled quick',
-    ', close quick',
+    'one two, close quick, open list',
+    'one two three, 2, 3',
+    ', close list',
   ])
 })
