@@ -150,6 +150,16 @@ test('a call that changes nothing stores a reply only for a key of the caller', 
   })
 })
 
+test('inspecting has its own right, which reading and writing do not include', async (t) => {
+  const outcomes = []
+  for (const rules of [[], ['+orbit.inspect']]) {
+    const actors = await open(t, { token: await backend.tokens.issue(['~*', '+@read', '+@write', ...rules]) })
+    const requests = [actors.inspect('old', 'none'), actors.query('old'), actors.delete('old', 'none')]
+    outcomes.push(await Promise.all(requests.map((request) => outcomeOf(request.then(() => 'allowed')))))
+  }
+  assert.deepEqual(outcomes, [Array(3).fill('http.forbidden'), Array(3).fill('allowed')])
+})
+
 test('calling has its own right, which eval includes and which repairs nothing', async (t) => {
   const mayCall = async (...rules: string[]) => {
     const actors = await open(t, { token: await backend.tokens.issue(['~*', ...rules]) }, 'ann')
