@@ -306,10 +306,10 @@ test('the keys that a method reads are loaded before it runs in another actor, o
   const world = new World(t)
   const actors = await world.open([type])
   const fill = script((ctx) => Array.from({ length: 50 }, (_, key) => ctx.keys.set(`${key}`, key)).length)
-  for (const id of 'abc') await actors.get(type, id).run(fill)
+  for (const id of 'abc') await actors.get(type, id).other(fill)
   const { blocked, loaded } = evictKeys(t, actors.store.owner)
   for (const id of 'ab') await actors.get(type, id).run(script((ctx) => ctx.keys.get('7')))
-  await actors.get(type, 'c').run(script((ctx) => ctx.keys.load(['9']).then(() => ctx.keys.get('9'))))
+  await actors.get(type, 'c').other(script((ctx) => ctx.keys.load(['9']).then(() => ctx.keys.get('9'))))
   assert.deepEqual([blocked, loaded.size], [['s a 7'], 3])
 })
 
