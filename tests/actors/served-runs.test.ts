@@ -45,7 +45,8 @@ export const Order = defineActor({
     wait: (ctx) => ctx.waitFor('approval'),
     async stall(ctx) {
       const approval = async () => await ctx.waitFor('approval')
-      await Promise.race([approval(), ctx.sleep(1)])
+      const delay = async () => await ctx.sleep(1)
+      await Promise.race([approval(), delay()])
       await new Promise((resolve) => ctx.signal.addEventListener('abort', () => setTimeout(resolve)))
     },
   },
@@ -99,7 +100,7 @@ test('an operator sees why a run failed, retries it, signals it and cancels anot
     const hook = await fetch(`${url}/v1/webhooks/order/7`, { headers: { authorization: `Basic ${btoa('default:x')}` } })
     assert.deepEqual([await hook.text(), hook.headers.get('content-security-policy')], ['null', 'sandbox'])
 
-    if (noChromium) await command('retry', 'order', '7', 'checkout')
+    if (noChromium) await command('retry', 'order', '7', 'checkout', '--force')
     else {
       const browser = await launch()
       t.after(() => browser.close())
@@ -111,6 +112,7 @@ test('an operator sees why a run failed, retries it, signals it and cancels anot
       await page.getByRole('table', { name: 'Steps of checkout' }).getByText('{"items":2}').waitFor()
       await assertAccessible(page)
       await page.getByRole('button', { name: 'Retry' }).click()
+      await page.getByRole('button', { name: 'Retry anyway' }).click()
       await page.getByText(/the signal shipped, until/).waitFor()
       assert.deepEqual(problems, [])
     }

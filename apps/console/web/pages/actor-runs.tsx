@@ -37,7 +37,7 @@ export function ActorRun({ run, path, onChanged }: { run: Run; path: string; onC
   const [error, setError] = useState<ApiError | undefined>(undefined)
   const { id, method, version, status, stepCount, steps } = run
   const removal = status === 'failed' ? 'Delete' : 'Cancel'
-  const change = (action: 'retry' | 'cancel'): void => {
+  const change = (action: 'retry' | 'force-retry' | 'cancel'): void => {
     if (action === 'cancel' && !confirm(`${removal} the run ${id}?`)) return
     void api(`${path}/${encodeURIComponent(id)}/${action}`, {})
       .then(() => setError(undefined), setError)
@@ -49,6 +49,11 @@ export function ActorRun({ run, path, onChanged }: { run: Run; path: string; onC
       {status === 'failed' && (
         <button type="button" class="small" onClick={() => change('retry')}>
           Retry
+        </button>
+      )}
+      {status === 'failed' && error?.code === 'actors.stale_retry' && (
+        <button type="button" class="small danger" onClick={() => change('force-retry')}>
+          Retry anyway
         </button>
       )}
       {run.endedAt === undefined && (
