@@ -31,6 +31,7 @@ export const subjects: Readonly<Record<string, (place: Place) => Promise<Subject
   embedded: (place) =>
     embedded(place, 'none', { get: 1_000_000, scan: 1_000_000, put: 100_000, batch: 200_000, transact: 50_000 }),
   keyspace,
+  actors,
   'embedded-synced': (place) => embedded(place, 'always', { put: 4000 }),
   redis: (place) =>
     redis(
@@ -75,6 +76,13 @@ async function keyspace(place: Place): Promise<Subject> {
   const child = startChild(place)
   await child.run('openKeyspace', place.folder)
   const counts = { typedGet: 300_000, typedScan: 300_000, indexScan: 100_000, typedPut: 30_000 }
+  return { pids: [child.pid], paths: stepsOf(child, counts), stop: () => stopChild(child) }
+}
+
+async function actors(place: Place): Promise<Subject> {
+  const child = startChild(place)
+  await child.run('openActors', place.folder)
+  const counts = { plainCall: 30_000, runOfThreeSteps: 1500, statusBesideStep: 30_000 }
   return { pids: [child.pid], paths: stepsOf(child, counts), stop: () => stopChild(child) }
 }
 
