@@ -1,22 +1,23 @@
-/** The Compose file: a killed node, a backup, the loss of all data volumes, and a restore. */
+/** The Compose file: the upgrade from the last release, a killed node, a backup, the loss of all data volumes, and a restore. */
 
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
-import { hasDocker, image, type Lab, password } from './lab.ts'
+import { eventually } from '../../support/wait.ts'
+import { hasDocker, image, type Lab, password, releasedImage } from './lab.ts'
 import { assertStaysQuiet, printMetrics } from './quiet.ts'
 import { hasPassed, manual } from './shell.ts'
 import { startWriter } from './writer.ts'
 
 const project = `orbit-test-${process.pid}`
 /** No port is published, and no limit exceeds the machine's own. */
-const overrides = `services:
-${[1, 2, 3].map((n) => `  node-${n}: { image: "${image}", ports: !reset [], ulimits: { nofile: 10000, nproc: 10000 } }`).join('\n')}
-  secure-etcd: { image: "${image}" }
+const overrides = (tag: string) => `services:
+${[1, 2, 3].map((n) => `  node-${n}: { image: "${tag}", ports: !reset [], ulimits: { nofile: 10000, nproc: 10000 } }`).join('\n')}
+  ${tag === image ? `secure-etcd: { image: "${image}" }` : ''}
   prometheus: { ports: !reset [] }
 networks: { default: { internal: ${hasDocker} } }`
 
 export async function compose(t: TestContext, lab: Lab): Promise<void> {
-  const first = lab.engine.within([], { COMPOSE_PROJECT_NAME: project, BACKUP_VOLUME: '' })
+  const first = lab.engine.within([], { COMPOSE_PROJECT_NAME: project, BACKUP_VOLUME: '', ETCD_PASSWORD: password })
   // A later shell has none of the first one's secrets.
   const shell = first.within(['env', '-u', 'PASSWORD', '-u', 'CLUSTER_SECRET', '-u', 'ETCD_PASSWORD'])
   const follow = (text: string, place = shell) =>
@@ -25,16 +26,27 @@ export async function compose(t: TestContext, lab: Lab): Promise<void> {
         .replace(/(?<=^COMPOSE_FILE=).*/m, 'source/$&:overrides.yaml')
         .replaceAll('orbitkv_', `${project}_`),
     )
-  await shell.run('cat > overrides.yaml', overrides)
+  await shell.run('cat > overrides.yaml', overrides(image))
+  await shell.run('cat > released.yaml', overrides(releasedImage))
   t.after(async () => {
     if (!hasPassed(t)) console.error(await shell.run('docker compose logs --tail 20'))
     await shell.run(`set +e; docker kill ${project}-client; docker rm --force --volumes ${project}-client
       docker compose down --volumes`)
   })
-  await follow('COMPOSE_FILE=', first)
+  await follow(
+    'COMPOSE_FILE=',
+    first.within([], { COMPOSE_FILE: 'released/deploy/compose/compose.yaml:released.yaml' }),
+  )
   const place = `docker run -i --name ${project}-client --network ${project}_default --entrypoint env ${image}`
   const urls = [1, 2, 3].map((number) => `http://node-${number}:8080`)
   const writer = startWriter(t, shell.within(place.split(' ')), urls, `default:${password}`)
+  await writer.check()
+  const askEtcd = `fetch('http://etcd:2379/v3/kv/range', { method: 'POST', body: JSON.stringify({ key: 'AA==' }) })`
+  const isEtcdOpen = async () =>
+    (await shell.run(`docker exec ${project}-client node -e "${askEtcd}.then(({ ok }) => console.log(ok))"`)) === 'true'
+  assert.ok(await isEtcdOpen())
+  await follow('--no-deps $node')
+  await eventually(async () => !(await isEtcdOpen()))
   await writer.check()
   assert.doesNotMatch(await shell.run('docker compose logs'), /has no effect/)
   if (!hasDocker) await shell.run(`podman healthcheck run ${project}-node-1-1`)
@@ -52,4 +64,5 @@ export async function compose(t: TestContext, lab: Lab): Promise<void> {
   await shell.run('docker compose kill')
   await follow('restore --cluster')
   await writer.check()
+  await eventually(async () => !(await isEtcdOpen()))
 }

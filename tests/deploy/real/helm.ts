@@ -91,6 +91,9 @@ export async function helm(t: TestContext, lab: Lab): Promise<void> {
   await tryBadSetting()
   await upgrade()
   await settle()
+  const askEtcd = `fetch('http://${name}-etcd:2379/v3/kv/range', { method: 'POST', body: JSON.stringify({ key: 'AA==' }) })`
+  const withoutLogin = `kubectl exec ${name}-0 -c orbitkv -- node -e "${askEtcd}.then((reply) => reply.text()).then(console.log)"`
+  assert.match(await shell.run(withoutLogin), /user name is empty/)
   assert.doesNotMatch(await shell.run(`kubectl logs ${name}-0 -c orbitkv`), /has no effect/)
   for (const line of ['get app:1', 'clients']) await orbit(line)
   const onNodes = (command: string) => `for pod in ${name}-{0,1,2}; do kubectl ${command}; done`
