@@ -204,3 +204,20 @@ test('a call that is not made again does not hold up a step for ever while anoth
   await world.pass(10)
   assert.deepEqual(await end(), ['done', 'finished'])
 })
+
+for (const [groups, state, lineCount] of [
+  [[1001], 'what a run sends between two steps exceeds the limit of 1000 calls', 1000],
+  [[1000, 1], 'done', 1001],
+] as const) {
+  test(`a run with groups of ${groups} calls sends no call that it cannot record`, async (t) => {
+    const { start, ledger, end } = await gatedWorld(t)
+    await start(async (ctx) => {
+      for (const [group, size] of groups.entries()) {
+        for (let call = 0; call < size; call++) await ledger(ctx).add(`${group} ${call}`)
+        await ctx.sleep(0)
+      }
+    })
+    const [found, ...lines] = await end()
+    assert.deepEqual([found, lines.length], [state, lineCount])
+  })
+}

@@ -10,7 +10,7 @@ import { type Outcome, resultOf } from '../protocol.ts'
 import type { BegunEntries } from './begun-entries.ts'
 import { CallOrdinals, CallPlaces, calleeOf, type IdentifiedCall, withPlainSignal } from './call-places.ts'
 import type { RecordedCall } from './replay.ts'
-import { SentCalls } from './sent-calls.ts'
+import { callsMax, SentCalls } from './sent-calls.ts'
 import type { RunnerTurn } from './turn.ts'
 
 export interface PendingCall extends PromiseWithResolvers<string> {
@@ -156,8 +156,13 @@ export class NestedCalls {
     for (const [id, pending] of this.unsent) {
       if (id < turn.recording.callCount || this.#isHeld(pending)) continue
       const call = calleeOf(pending.message)
-      if (this.#sent.add(call, pending.message.args, isOrdered)) continue
-      turn.fail(actorErrors.call_in_doubt({ actor: turn.details.actor, run, call }))
+      const outcome = this.#sent.add(call, pending.message.args, isOrdered)
+      if (outcome === 'added') continue
+      turn.fail(
+        outcome === 'changed'
+          ? actorErrors.call_in_doubt({ actor: turn.details.actor, run, call })
+          : actorErrors.too_large({ what: 'what a run sends between two steps', max: callsMax, unit: 'calls' }),
+      )
       return false
     }
     return true

@@ -7,7 +7,7 @@ import { digest } from '../digest.ts'
 import type { NestedCall, SentCall } from '../journal-types.ts'
 import { calleeOf } from './call-places.ts'
 
-const callsMax = 1000
+export const callsMax = 1000
 const digestChars = 8
 
 export class SentCalls {
@@ -42,16 +42,18 @@ export class SentCalls {
   }
 
   /**
-   * Returns false if the call takes the place of one with other arguments. A call `isOrdered` if no reply was outstanding when it
-   * was sent, so that no new call can come before it, whatever the order of the replies.
+   * A call is `changed` if it takes the place of one with other arguments, and `unrecorded` if there is no room for it and none like it
+   * is stored. A call `isOrdered` if no reply was outstanding when it was sent, so that no new call can come before it, whatever the
+   * order of the replies.
    */
-  add(calleeText: string, argsText: string, isOrdered: boolean): boolean {
+  add(calleeText: string, argsText: string, isOrdered: boolean): 'added' | 'changed' | 'unrecorded' {
     const callee = shortDigest(calleeText)
     const args = shortDigest(argsText)
-    if (take(this.#missing, callee, args)) return true
-    if (this.#missing.some((call) => call.callee === callee && call.isOrdered)) return false
+    if (take(this.#missing, callee, args)) return 'added'
+    if (this.#missing.some((call) => call.callee === callee && call.isOrdered)) return 'changed'
     if (this.all.length < callsMax) this.all.push({ callee, args, isOrdered })
-    return true
+    else if (!this.all.some((call) => call.callee === callee && call.args === args)) return 'unrecorded'
+    return 'added'
   }
 }
 
