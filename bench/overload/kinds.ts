@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { rpc } from '@orbitkv/etcd'
 import { GrpcClient } from '@orbitkv/grpc'
-import { actorsOf, asDatabase, type Client, connect, jsonOf, utf8 } from 'orbitkv/client'
+import { actorsOf, type Client, connect, jsonOf, utf8 } from 'orbitkv/client'
 import { connectOrders } from 'orbitkv/orders'
 import { RawClient } from '../../tests/redis/resp.ts'
 import type { Counter } from '../actors/counter.ts'
@@ -39,7 +39,7 @@ function usersOf(db: Client) {
 }
 
 function throughClient(title: string, callOf: (db: Client) => Call | Promise<Call>): Kind {
-  return { title, connect: async ({ http }) => callOf(asDatabase(await connect(http[0]))) }
+  return { title, connect: async ({ http }) => callOf(await connect(http[0])) }
 }
 
 /** Opens as many connections as the callers need, in turn to each node. */

@@ -78,6 +78,8 @@ export async function takeCensus(deployment: Deployment, products: Products, clo
       for (const { keyBytes, valueBytes } of store.owner.range(keyspace, {})) {
         const claim = fixedKeyspaces.get(keyspace)
         if (claim === undefined) throw new Error(`keyspace ${keyspace} has no owner`)
+        // The name of a retired instrument stays for good, with an empty value, so that the instrument never trades again.
+        if (claim.owner === 'orders' && claim.name === 'retired' && valueBytes === 0) continue
         add(`keys: ${claim.owner}.${claim.name}`, 1)
         add(`keyBytes: ${claim.owner}.${claim.name}`, keyBytes + valueBytes)
       }

@@ -38,6 +38,19 @@ for (const place of ['embedded', 'on three shards'] as const) {
       }
     })
 
+    await t.test('a helper that is not awaited fails its transaction, also if its read needs no wait', async () => {
+      const balances = db.keyspace<number>('deposits')
+      const deposits = db.transact(async (tx) => {
+        for (const amount of [5, 7])
+          void balances
+            .in(tx)
+            .get('a')
+            .then((balance = 0) => balances.in(tx).put('a', balance + amount))
+      })
+      await assert.rejects(deposits, { code: 'store.transaction_not_awaited' })
+      assert.equal(await balances.get('a'), undefined)
+    })
+
     await t.test('a cursor belongs to its keyspace, index, prefix and direction, but not to its bounds', async () => {
       const by = (status: string): string => status
       const [issues, others] = ['issues', 'others'].map((name) =>

@@ -15,7 +15,6 @@ const presentGuides = [
   'readers',
   'records',
   'sharing',
-  'strict',
   'transactions',
   'watch',
 ]

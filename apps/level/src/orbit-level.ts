@@ -33,11 +33,19 @@ const clearKeysPerBatch = 1000
  * The options of `open` and of classic-level, which would be ignored. Others are left alone, because abstract-level passes
  * them to hooks and plug-ins.
  */
+const storeOptions = [...Object.keys(openConfig.settings), 'readOnly', 'share', 'waitForLock', 'tiering']
 const misplacedOptions = [
-  ...Object.keys(openConfig.settings),
-  ...['readOnly', 'share', 'waitForLock', 'tiering', 'multithreading', 'compression', 'cacheSize', 'writeBufferSize'],
+  ...storeOptions,
+  ...['multithreading', 'compression', 'cacheSize', 'writeBufferSize'],
   ...['blockSize', 'maxOpenFiles', 'blockRestartInterval', 'maxFileSize'],
 ]
+
+function refuseMisplaced(options: object | undefined): void {
+  const misplaced = misplacedOptions.find((name) => Object(options)[name] !== undefined)
+  if (misplaced === undefined) return
+  const remedy = storeOptions.includes(misplaced) ? "the options of its store belong in 'store'" : 'leave it out'
+  throw new TypeError(`OrbitLevel has no option '${misplaced}'; ${remedy}`)
+}
 
 export interface OrbitLevelOptions<Key = string, Value = string> extends AbstractDatabaseOptions<Key, Value> {
   /** Options for the underlying store, as for `open` in the `orbitkv` package. */
@@ -76,10 +84,7 @@ export class OrbitLevel<Key = string, Value = string> extends AbstractLevel<Byte
     if (typeof location !== 'string' || location === '') {
       throw new TypeError("The first argument 'location' must be a non-empty string")
     }
-    const misplaced = misplacedOptions.find((name) => Object(options)[name] !== undefined)
-    if (misplaced !== undefined) {
-      throw new TypeError(`OrbitLevel has no option '${misplaced}'; the options of its store belong in 'store'`)
-    }
+    refuseMisplaced(options)
     const manifest = {
       encodings: { buffer: true, utf8: true, view: true },
       seek: true,
@@ -102,7 +107,9 @@ export class OrbitLevel<Key = string, Value = string> extends AbstractLevel<Byte
     return this.#store
   }
 
-  async _open({ createIfMissing, errorIfExists, store = {} }: OpeningOptions): Promise<void> {
+  async _open(options: OpeningOptions): Promise<void> {
+    refuseMisplaced(options)
+    const { createIfMissing, errorIfExists, store = {} } = options
     if (errorIfExists && (await this.#exists(store))) throw levelErrors.exists({ location: this.location })
     this.#store = await open(this.location, { ...store, createIfMissing })
   }

@@ -7,7 +7,7 @@
 
 import { resolve } from 'node:path'
 import type { BackupKind, BackupRepository, BackupRepositoryOptions, Moment, RestoreReport } from '@orbitkv/backup'
-import { hasCode, isBytes, isDate, messageOf, warnOnce } from '@orbitkv/base'
+import { hasCode, isBytes, isDate, warnOnce } from '@orbitkv/base'
 import { readSettingsRecord } from '@orbitkv/engine'
 import type { S3Config } from '@orbitkv/objects'
 import {
@@ -21,6 +21,7 @@ import {
   type Timer,
 } from '@orbitkv/runtime'
 import { checkOptionNames, EngineStore, type EngineStoreOptions, storeErrors } from '@orbitkv/store'
+import { openErrors } from './engines.ts'
 import type { Store } from './store.ts'
 
 /** Options for accessing a backup repository. */
@@ -132,7 +133,8 @@ export class EmbeddedStore extends EngineStore implements Store {
   #closed: Promise<void> | undefined
   #drain: (() => Promise<void>) | undefined
   #replacementCheck: Timer | undefined
-  #detachedReason: string | undefined
+  /** Why a reader no longer follows its directory. It is no private field, since the base class reads while it is constructed. */
+  declare private detached: Error | undefined
 
   constructor(
     engine: ConstructorParameters<typeof EngineStore>[0],
@@ -199,17 +201,20 @@ export class EmbeddedStore extends EngineStore implements Store {
       this.reportReplacement(disk)
       try {
         disk.assertInPlace?.()
-        this.#detachedReason = undefined
+        this.detached = undefined
       } catch (error) {
-        if (!hasCode(error, 'disk.not_found')) return
-        this.#detachedReason = messageOf(error)
-        warnOnce('ORBIT_READER_DETACHED', this.#detachedReason)
+        if (hasCode(error, 'disk.not_found')) this.detached = openErrors.detached({ path: this.path }, error)
       }
     })
   }
 
+  protected override assertReadable(): void {
+    super.assertReadable()
+    if (this.detached !== undefined) throw this.detached
+  }
+
   override get health(): Store['health'] {
-    const reason = this.#directory.fileGuard?.problem ?? this.#detachedReason
+    const reason = this.#directory.fileGuard?.problem ?? this.detached?.message
     return reason === undefined ? super.health : { status: 'failed', reason }
   }
 

@@ -9,6 +9,8 @@ import type { OrbitDatabase } from '@orbitkv/store/database'
 
 /** A database on a server or cluster. */
 export interface ConnectedDatabase extends OrbitDatabase {
+  /** Always false, as for a URL that `openDatabase` has opened. */
+  readonly isEmbedded: false
   /** The client, for actors, tokens and raw keys. */
   readonly client: Client
 }
@@ -30,6 +32,6 @@ export async function connectDatabase(
   const client = await connect(url, options)
   return Object.assign(
     databaseOf(client, () => client.close()),
-    { client },
+    { client, isEmbedded: false as const },
   )
 }

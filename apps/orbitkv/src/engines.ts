@@ -16,6 +16,10 @@ import { type Backend, backends, type OpenValues, openConfig } from './config.ts
 import { fixedLsmSizes, lsmSizes } from './memory-budget.ts'
 
 export const openErrors = defineErrors('open', {
+  detached: {
+    retry: 'no',
+    text: 'the store at {path} was converted, replaced or removed; close this reader, and open it again',
+  },
   cannot_share: { retry: 'no', text: 'cannot share {path}: {reason}; open it without share, or use `orbit serve`' },
   linked_copy: {
     retry: 'no',

@@ -34,7 +34,7 @@ const lockPollMs = 25
  * A path whose first segment is an address, has a colon that is not a drive's, is a tilde that no shell has expanded, or
  * is the text of a missing variable.
  */
-const noDirectory = /^(?![a-z]:)[^/\\]*:|^(localhost|\d+(\.\d+){3}|~|undefined|null)([/\\,]|$)/i
+const noDirectory = /^(?![a-z]:(?!\d))[^/\\]*:|^(localhost|\d+(\.\d+){3}|~|undefined|null)([/\\,]|$)/i
 
 export interface OpenOptions extends Partial<OpenValues> {
   /** Has no effect, because every store is strict. */
@@ -115,7 +115,7 @@ export async function openUnshared(path: string, options: OpenOptions): Promise<
   if (typeof options !== 'object' || options === null) {
     throw storeErrors.bad_argument({ name: 'options', expected: 'an object', found: String(options) })
   }
-  if (path === ':memory:') options = { backend: 'memory', ...options }
+  if (path === ':memory:') options = { ...options, backend: options.backend ?? 'memory' }
   const { share = false, waitForLock = 0, clock = realClock } = options
   if (typeof share !== 'boolean')
     throw storeErrors.bad_argument({ name: 'share', expected: 'true or false', found: String(share) })

@@ -35,7 +35,6 @@ for (const [backend, name] of cases) {
     const clock = new SimulatedClock()
     const reader = await open(writer.path, { readOnly: true, clock })
     t.after(() => reader.close())
-    const warn = t.mock.method(process, 'emitWarning', () => {})
     clock.advance(1100)
     assert.deepEqual(reader.health, { status: 'ok', reason: '' })
     await changes[name](writer.path)
@@ -43,8 +42,8 @@ for (const [backend, name] of cases) {
     await realClock.sleep(20)
     clock.advance(2200)
     assert.equal(reader.health.status, 'failed')
-    assert.deepEqual(warn.mock.calls.at(-1)?.arguments, [reader.health.reason, { code: 'ORBIT_READER_DETACHED' }])
-    assert.ok(reader.has('a'))
+    for (const read of [() => reader.get('a'), () => [...reader.range()], () => reader.keyspace('k').get('a')])
+      assert.throws(read, { code: 'open.detached' })
     await reader.close()
   })
 }

@@ -47,7 +47,7 @@ export interface PrimaryDescription extends RegionRecord {
   readonly slots: SlotMapData
   readonly serviceShards: readonly number[]
   readonly shared: readonly (readonly [name: string, record: SharedRecord])[]
-  /** As in the cluster's record. A node of cluster version 1 does not send it. */
+  /** As in the cluster's record. */
   readonly readLeases?: boolean | undefined
 }
 
@@ -123,7 +123,6 @@ export interface Methods {
   /** Any node of the primary answers this call and the next five. */
   'region.describe'(): PrimaryDescription
   'region.read'(request: ReadRequest & { readonly isForwarded?: boolean }): ReadReply
-  /** Cluster version 4. */
   'region.poll'(request: { readonly origin: string; readonly ends: readonly LogEnd[] }): PolledChange[]
   'region.chunk'(request: { readonly node: string; readonly transfer: string }): Uint8Array | undefined
   'region.depose'(request: { readonly cluster: string; readonly successor: string }): undefined
@@ -131,7 +130,7 @@ export interface Methods {
   'region.farewell'(request: { readonly listener: string; readonly waits: boolean }): Farewell | 'running' | 'unknown'
   /** The nodes of a standby answer this call and those below. */
   'region.report'(): ReplicaReport[]
-  /** The shards that wait for a round. Cluster version 4. */
+  /** The shards that wait for a round. */
   'region.pending'(): number[]
   'region.publish'(publication: Publication): undefined
   /** Checks whether the primary answers. Returns undefined if the node has no addresses for it. */

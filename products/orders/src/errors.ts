@@ -42,7 +42,6 @@ export const ordersErrors = defineErrors('orders', {
     retry: 'no',
     text: 'these orders have a settle function, without which they cannot change; {remedy}',
   },
-  upgrade_pending: { retry: 'later', text: '{what} needs cluster version {version}; finish the upgrade of all nodes' },
   indexing: { retry: 'later', text: 'the trades of {instrument} from before the upgrade are still being indexed' },
   not_settled: { retry: 'no', text: 'the settle function refused the change: {reason}' },
   off_tick: { retry: 'no', text: 'price {value} is not a multiple of the tick, {step}' },

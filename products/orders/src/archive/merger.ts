@@ -33,7 +33,6 @@ export class Merger {
 
   tick(): void {
     const { clock } = this.#shard
-    // Older nodes cannot find a merged file.
     if (clock.monotonic() < this.#dueAtMs) return
     this.#dueAtMs = Number.POSITIVE_INFINITY
     void this.#mergeAll().finally(() => {

@@ -1,6 +1,6 @@
 /**
  * The client side of protobuf batches: routes an `ExecuteRequest` of orders.proto to the shards of its instruments, and
- * returns the `ExecuteResponse`. No command or result becomes an object. Needs cluster version 2.
+ * returns the `ExecuteResponse`. No command or result becomes an object.
  */
 
 import { hasCode, OrbitError } from '@orbitkv/base'

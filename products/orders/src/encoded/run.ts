@@ -21,7 +21,7 @@ export interface Sender {
   readonly meansZeroExpiry?: boolean
 }
 
-/** A batch on its way to a shard. Needs cluster version 2. */
+/** A batch on its way to a shard. */
 export interface EncodedRequest extends Sender {
   readonly kind: 'encoded'
   /** A well-formed `ExecuteRequest`. */

@@ -239,10 +239,7 @@ function toOrbitError(error: unknown, path: string): unknown {
   if (!(error instanceof GrpcError)) return error
   const code = codeOf(error)
   if (code === undefined && error.status === status.unimplemented)
-    return ordersErrors.upgrade_pending(
-      { what: 'this call', version: path.endsWith('/RetireInstrument') ? 4 : 3 },
-      error,
-    )
+    return ordersErrors.unreachable({ reason: `the server has no call ${path}` }, error)
   if (code === undefined)
     return ordersErrors.bad_request({ field: 'the request', expected: `smaller: ${error.message}` })
   const specs: Record<string, { retry: Retry } | undefined> = code.startsWith('orders.') ? ordersErrors.specs : {}

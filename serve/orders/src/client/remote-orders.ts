@@ -219,7 +219,7 @@ class Calls {
     if (isUnavailable(reply) || reply.results.some(isUnavailable)) this.#channel.moveOn()
     // Only a rejection that follows the check for duplicates proves that an earlier attempt had no effect.
     for (const one of isInDoubt ? [reply, ...reply.results] : [])
-      if (one.error !== undefined && !/^orders\.(?!unreadable|forbidden|upgrade_pending)/.test(one.error.code))
+      if (one.error !== undefined && !/^orders\.(?!unreadable|forbidden)/.test(one.error.code))
         one.error = toPlainError(routingErrors.outcome_unknown({ reason: one.error.message })) as Required<PlainError>
     if (reply.error !== undefined)
       throw fromPlainError({ ...(reply.error as PlainError), details: present({ index: reply.errorIndex }) })

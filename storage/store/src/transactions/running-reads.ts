@@ -25,8 +25,10 @@ export class RunningReads {
   track<Result>(read: Promise<Result>): Promise<Result> {
     this.#runningCount++
     this.#startedCount++
-    read.then(this.#endRead, this.#endRead)
-    return read
+    // One more microtask lets a function that has not awaited this read be seen to return before the read's caller resumes.
+    const seen = read.then()
+    seen.then(this.#endRead, this.#endRead)
+    return seen
   }
 
   /** Tracks each step of a range. */
