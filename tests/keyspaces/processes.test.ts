@@ -80,7 +80,7 @@ test('a reader awaits an index, and watches a keyspace, that the writer makes la
   assert.equal(index.get(1)?.key, 'a')
 })
 
-test("a reader's range keeps its revision if the writer rebuilds its index meanwhile", async (t) => {
+test("a reader's range fails or keeps its revision if the writer rebuilds its index meanwhile", async (t) => {
   const writer = await open(temporaryFolder(t).path)
   await writer.keyspace('scores', indexed).batch().put('a', 1).put('b', 2).commit()
   const reader = await open(writer.path, { readOnly: true })
@@ -92,7 +92,9 @@ test("a reader's range keeps its revision if the writer rebuilds its index meanw
   await writer.keyspace('scores', indexed).dropIndex('all')
   await writer.keyspace('scores', indexed).index('all').ready()
   await realClock.turn()
-  for (const range of ranges) assert.equal((await range.next()).value.key, 'b')
+  assert.throws(() => ranges[0].next(), { code: 'store.index_building' })
+  // It has read its page before the change.
+  assert.equal((await ranges[1].next()).value.key, 'b')
   assert.equal([...index.range()].length, 2)
 })
 

@@ -156,6 +156,7 @@ test('a start from another folder uses the paths of its file, and refuses what o
   write('etc/orbit.toml', 'persistence.mmap.data_dir = "~/orbit-absent"')
   assert.equal(await dataOf(), join(homedir(), 'orbit-absent'))
   write('etc/orbit.toml', '')
+  assert.match((await run('serve --config etc/orbit.toml')).stderr, /only the default for this folder.*store_elsewhere/)
   await run('put key value --data etc/data')
   assert.match((await run('serve --config etc/orbit.toml')).stderr, /beside the configuration file.*store_elsewhere/)
 })

@@ -145,6 +145,12 @@ function creationRefusal(config: Configuration, facts: Facts, isNew: boolean): O
       error: cliErrors.store_elsewhere({ path, evidence, remedy: 'set the data directory to it' }),
     }
   }
+  // The default follows the working directory, so a server that was started from yet another folder may have the store.
+  const isUnplaced = config.effective(dataKey).origin.kind === 'default' && config.file !== undefined
+  if (isUnplaced && !isNew && resolve(dirname(config.file), path) !== resolve(path)) {
+    const evidence = `that is only the default for this folder, and ${config.file} lies in another`
+    return { key: dataKey, error: cliErrors.store_elsewhere({ path, evidence, remedy: `set ${dataKey} in that file` }) }
+  }
   if (facts.hasOtherBackups) {
     const evidence = `${backupTargetOf(config)} holds backups of one`
     const remedy = "mount the data's volume, restore a backup"
