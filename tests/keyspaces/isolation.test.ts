@@ -65,6 +65,16 @@ function readsOf(t: TestContext, { db, router }: Place): Record<string, Read> {
     for await (const entry of view.range({ gte: y })) found.push(entry.value)
     return countOf(value, found)
   }
+  /** Runs `between` after the first shard has answered a request of this kind, and before the others do. */
+  function betweenShards(kind: string, count: () => Promise<number>, between: Step | undefined): Promise<number> {
+    if (router === undefined || between === undefined) return count()
+    const call = router.call.bind(router)
+    const interrupt = interrupting(between)
+    const { mock } = t.mock.method(router, 'call', (...args: Parameters<typeof call>) =>
+      Object(args[2]).kind === kind ? interrupt(() => call(...args)) : call(...args),
+    )
+    return count().finally(() => mock.restore())
+  }
   const attempts: Read = async ({ value, between, decide }) => {
     const counts: number[] = []
     await db.transact(async (tx) => {
@@ -88,19 +98,16 @@ function readsOf(t: TestContext, { db, router }: Place): Record<string, Read> {
       return countOf(value, found)
     }),
     'A range': plain(async (value, between) => {
-      const found: string[] = []
-      for await (const entry of records.range()) if (found.push(entry.value) === 1) await between?.()
-      return countOf(value, found)
+      async function count(): Promise<number> {
+        const found: string[] = []
+        for await (const entry of records.range()) if (found.push(entry.value) === 1) await between?.()
+        return countOf(value, found)
+      }
+      return router?.slots.shards.length === 1 ? count() : betweenShards('revision', count, between)
     }),
     '`count`': plain(async (value, between) => {
       const count = (): Promise<number> => records.index('byValue').count({ prefix: value })
-      if (router === undefined || between === undefined) return (await Promise.all([count(), between?.()]))[0]
-      const call = router.call.bind(router)
-      const interrupt = interrupting(between)
-      const { mock } = t.mock.method(router, 'call', (...args: Parameters<typeof call>) =>
-        Object(args[2]).kind === 'scan' ? interrupt(() => call(...args)) : call(...args),
-      )
-      return count().finally(() => mock.restore())
+      return (await Promise.all([betweenShards('scan', count, between), router ?? between?.()]))[0]
     }),
     'Reads at a snapshot': plain(async (value, between) => {
       const snapshot = await db.snapshot()

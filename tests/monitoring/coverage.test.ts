@@ -21,7 +21,6 @@ const reasons: Readonly<Record<string, string>> = {
   orbit_orders_rejected_total: 'a rejection is the right answer to an invalid order',
   orbit_tier_failures_total: 'OrbitTierFailing fires while they last',
   orbit_actor_calls_total: "an actor's error goes to its caller, and work without a caller ends as a dead letter",
-  users: 'the sources of users differ during every change of a password or a file',
   settings: 'it describes a choice, and nothing fails',
   'disk-high': 'OrbitDiskHigh reads the size itself',
   'certificate-expiring': 'OrbitCertificateExpiring reads the time itself',

@@ -25,10 +25,11 @@ test('order calls ignore fields that resemble no term, and refuse misspelled one
   const placement = { ...terms, ...own, clientOrderId: '1', type: 'limit', userId: 7, account: 'main' }
   const { id } = await orders.place(placement)
   const target = { instrument, id, ...own }
-  const user = { user: 'maker', ...own }
+  const user = { user: 'maker' }
   await orders.amend({ ...target, price: '11' })
   assert.equal((await orders.get(target))?.price, '11')
   assert.equal((await orders.active(user)).length, 1)
+  await assert.rejects(orders.active({ ...user, ...own }), { message: /strategy must be left out/ })
 
   const slips = { verison: 1, Version: 1, expires_at: 1, expireAt: 1, prcie: '1', qty: '1', quanity: '1', usr: 'x' }
   for (const [field, value] of Object.entries(slips))
@@ -46,17 +47,15 @@ test('order calls ignore fields that resemble no term, and refuse misspelled one
   await store.close()
 })
 
-test("a fill ignores a program's own fields named reportId and allowLate", async () => {
+test('only a fill or a reduction checks the fields reportId and allowLate', async () => {
   const store = await open('book', { backend: 'memory' })
   const orders = await openOrders(store, { instruments: { [instrument]: { tick: '1', lot: '1' } } })
   const own: object = { reportId: 7, allowLate: 'no' }
   const { id } = await orders.place({ ...terms, ...own, clientOrderId: '1' })
   const part = { instrument, id, quantity: '1', ...own }
-  await orders.fill(part)
-  await orders.reduce(part)
-  await orders.execute([{ type: 'fill', reportId: crypto.randomUUID(), ...part }])
+  for (const call of [orders.fill(part), orders.reduce(part)]) await assert.rejects(call, /reportId must be/)
   const order = await orders.get({ instrument, id })
-  assert.deepEqual([order?.filled, order?.remaining], ['2', '2'])
+  assert.deepEqual([order?.filled, order?.remaining], ['0', '5'])
   await orders.close()
   await store.close()
 })

@@ -28,10 +28,10 @@ function samples(instrument: string, user: string): Record<Call, unknown[]> {
   return {
     place: [{ ...named, ...terms, clientOrderId: 'new', id: undefined }],
     amend: [{ ...target, ...terms }],
-    reduce: [{ ...named, quantity: '1' }],
-    fill: [{ instrument, id: 1, quantity: '1', price: '100' }],
+    reduce: [{ ...named, quantity: '1', reportId: 'r' }],
+    fill: [{ instrument, id: 1, quantity: '1', price: '100', reportId: 'r' }],
     trade: [{ ...trade, user: undefined, expiresAt: undefined }],
-    cancel: [{ instrument, id: 1, user: undefined, ...terms }],
+    cancel: [{ instrument, id: 1, user, ...terms }],
     expire: [named],
     executeOne: [{ type: 'cancel', instrument, id: 1 }],
     execute: [[{ type: 'cancel', ...named }], { atomic: true }],
@@ -79,15 +79,15 @@ function withName(value: unknown, name: string): unknown {
 /** A server looks for a client order id without a user among the caller's orders, unless an operator gives the id too. */
 function withCaller(value: unknown, owner: string): unknown {
   if (Array.isArray(value)) return value.map((part) => withCaller(part, owner))
-  const { id, user, clientOrderId } = Object(value)
-  if (clientOrderId !== 'buy' || user !== undefined) return value
+  const { id, clientOrderId } = Object(value)
+  if (clientOrderId !== 'buy' || 'user' in Object(value)) return value
   return { ...value!, user: id === undefined ? 'default' : owner }
 }
 
 /** A server also takes the caller for the user of a placement or a list. */
 function embeddedArguments(call: Call, args: unknown[], owner: string): unknown[] {
   const [first] = args
-  const isOfCaller = /^(place|active|orderHistory|list)/.test(call) && Object(first).user === undefined
+  const isOfCaller = /^(place|active|orderHistory|list)/.test(call) && !('user' in Object(first))
   const mayHaveFields = first === undefined || typeof first === 'object'
   return isOfCaller && mayHaveFields ? [{ ...first, user: 'default' }] : args.map((value) => withCaller(value, owner))
 }

@@ -136,7 +136,7 @@ test('a remote client', async (t) => {
   })
 
   await t.test('the default user may leave out its name, also after a login and beside a client order id', async () => {
-    const unnamed = { ...placement('own'), user: undefined as never }
+    const { user: _, ...unnamed } = placement('own')
     const anonymous = await connectOrders(url)
     const loggedIn = await connectOrders(url, { password: 'any' })
     t.after(() => Promise.all([anonymous.close(), loggedIn.close()]))

@@ -255,7 +255,8 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       return await (await this.loadQueries()).writeOne(remote, operation, ifRevision, given)
     }
     const hashes = [hashOf(this.#keyspace, operation.key)]
-    return remote.turns.run('indexed', hashes, write, options, remote.transport.timeoutOf(options))
+    const kind = this.declaration.indexes.size > 0 ? 'indexed' : 'batch'
+    return remote.turns.run(kind, hashes, write, options, remote.transport.timeoutOf(options))
   }
 
   async clear(options?: TypedRange<Key>): Promise<number> {

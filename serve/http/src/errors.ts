@@ -42,6 +42,7 @@ const commonStatuses: Statuses = {
   400: [
     'http.bad_request',
     'wire.malformed',
+    'wire.too_large',
     'kv.bad_token',
     'kv.cross_shard',
     'store.bad_range',

@@ -146,8 +146,7 @@ class OperationReader extends ByteReader {
 
   #list<Item>(countMax: number, what: string, read: () => Item): Item[] {
     const count = this.u32()
-    if (count > countMax)
-      throw malformed(`the batch or transaction has ${count} ${what}; the limit is ${countMax}; split it`)
+    if (count > countMax) throw wireErrors.too_large({ count, what, countMax })
     const items: Item[] = []
     while (items.length < count) items.push(read())
     return items

@@ -36,7 +36,11 @@ export const fileChecks: readonly FileCheck[] = [
       isWarning: (error) => !hasCode(error, 'cli.tls_file'),
     },
   ]),
-  { key: 'redis.acl_file', check: (_, config) => config.faults.length > 0 || createAccessRegistry(accessOf(config)) },
+  {
+    key: 'redis.acl_file',
+    check: (_, config) =>
+      config.faults.some(({ key }) => /^(redis|access)\./.test(key)) || createAccessRegistry(accessOf(config)),
+  },
   { key: 'access.audit_file', check: checkAppendable, isWarning: () => true },
   { key: 'backup.key_file', check: (path, config) => config.get('backup.target') === '' || checkBackupKey(path) },
   { key: 'orders.file', check: checkOrders },
