@@ -1,18 +1,20 @@
 /**
  * Random lives of a store and its backups. After each event that changes the target, every listed backup must restore the
  * state that the store showed when it was taken, by its number, time or revision, and the target must verify. The clock
- * jumps in both directions, and a copy of the store writes to the target beside the store's own schedule.
+ * jumps in both directions. Old copies, rehearsals, empty stores and wrong keys try the target too, and must leave it unchanged.
+ * A backup that succeeds has every write that the backup before it had, unless the operator has given those up.
  */
 
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import { test } from 'node:test'
 import { BackupRepository, BackupSchedule, backupConfig, pruneBackups, verifyBackups } from '@orbitkv/backup'
-import { day, KiB, Random, seedsFor } from '@orbitkv/base'
+import { day, hasCode, KiB, Random, seedsFor } from '@orbitkv/base'
 import { FolderObjects } from '@orbitkv/objects'
 import { type Clock, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { type Backend, convert, open, type RestoreOptions, repairStore, restore, type Store } from 'orbitkv'
 import { temporaryFolder } from '../support/files.ts'
+import { orbitOk } from '../support/orbit.ts'
 
 const backends = ['mmap', 'lsm_tree', 'btree', 'rocksdb'] as const
 const settings = {
@@ -60,6 +62,12 @@ class Life {
   readonly #vault: BackupRepository
   readonly #copies: string[] = []
   #taken: Taken[] = []
+  /** The acknowledged writes that each directory has, and those of the newest backup. */
+  readonly #writes = new Map<string, readonly number[]>()
+  #backedUp: readonly number[] = []
+  #writeCount = 0
+  /** The directories that an operator has repaired, converted or restored since their last backup. */
+  readonly #excused = new Set<string>()
 
   constructor(folder: string, seed: number) {
     this.#folder = folder
@@ -91,6 +99,7 @@ class Life {
       if (this.#more.chance(3))
         await this.#run(this.#more.pick(['setClock', 'setClock', 'resetTime', 'runCopy'] as const))
       await this.#run(random.pick(events))
+      if (this.#more.chance(3)) await this.#run(this.#more.pick(['rehearse', 'startEmpty', 'useWrongKey'] as const))
       if (random.chance(3)) await this.#run('copy')
       if (random.chance(2)) await this.#run('write')
       if (random.chance(2)) await this.#run('backUp')
@@ -105,6 +114,7 @@ class Life {
   /** Values of one size give two histories the same offsets, and large ones the same last bytes. */
   write(): Promise<unknown> {
     const random = this.#random
+    this.#writes.set(this.#data, [...(this.#writes.get(this.#data) ?? []), ++this.#writeCount])
     return withStore(this.#data, async (store) => {
       for (let count = random.between(1, 9); count > 0; count--) {
         const key = `key:${random.between(10, 40)}`
@@ -122,8 +132,9 @@ class Life {
     return withStore(this.#data, async ({ owner }) => owner.resetTime())
   }
 
-  /** A copy takes a write and a backup while the store's schedule runs. The store's next archive must win the target back. */
+  /** A copy takes a write and a backup while the store's schedule runs. The copy must be refused. */
   async runCopy(): Promise<void> {
+    await this.backUp()
     const copy = `${this.#folder}/trial-${this.story.length}`
     fs.cpSync(this.#data, copy, { recursive: true })
     await withStore(this.#data, async (store) => {
@@ -136,12 +147,37 @@ class Life {
       }
       await archive()
       await this.#noteNewest(store)
-      await withStore(copy, (trial) => trial.put('key:trial', '').then(() => this.#take(trial, 'incremental')))
+      await withStore(copy, (trial) => trial.put('key:trial', '').then(() => this.#refused(trial, 'backup.behind')))
       await archive()
       await this.#noteNewest(store)
-      assert.ok(schedule.hasRival)
     })
-    await this.#check(this.#taken.at(-1)!.storeId)
+    this.#backedUp = [...this.#backedUp, ++this.#writeCount]
+    this.#writes.set(this.#data, this.#backedUp)
+    await this.backUp()
+  }
+
+  async rehearse(): Promise<void> {
+    const path = `${this.#folder}/rehearsal-${this.story.length}`
+    await restore(this.#target, path, { clock })
+    await withStore(path, async (store) => {
+      await store.put('key:trial', '')
+      await this.#refused(store, 'backup.not_owner')
+    })
+  }
+
+  async startEmpty(): Promise<void> {
+    const store = await open(`${this.#folder}/empty-${this.story.length}`, settings)
+    await this.#refused(store, 'backup.not_owner').finally(() => store.close())
+  }
+
+  useWrongKey(): Promise<void> {
+    return withStore(this.#data, (store) => this.#refused(store, /other_key|not_encrypted/, 'ab'.repeat(32)))
+  }
+
+  async #refused(store: Store, code: string | RegExp, key?: string): Promise<void> {
+    const before = await this.#vault.keys('')
+    await assert.rejects(store.backup(this.#target, key === undefined ? {} : { key }), { code })
+    assert.deepEqual(await this.#vault.keys(''), before)
   }
 
   async #noteNewest(store: Store): Promise<void> {
@@ -160,11 +196,19 @@ class Life {
   copy(): void {
     this.#copies.push(`${this.#folder}/copy-${this.#copies.length}`)
     fs.cpSync(this.#data, this.#copies.at(-1)!, { recursive: true })
+    this.#inherit(this.#copies.at(-1)!, this.#data)
   }
 
   putBack(from: string = this.#random.pick(this.#copies)): void {
     fs.rmSync(this.#data, { recursive: true })
     fs.cpSync(from, this.#data, { recursive: true })
+    this.#inherit(this.#data, from)
+  }
+
+  #inherit(path: string, from: string): void {
+    this.#writes.set(path, this.#writes.get(from) ?? [])
+    if (this.#excused.has(from)) this.#excused.add(path)
+    else this.#excused.delete(path)
   }
 
   async repair(): Promise<void> {
@@ -175,17 +219,22 @@ class Life {
     const at = Math.floor(bytes.length / 2)
     fs.writeFileSync(file, bytes.fill(7, at, at + 8))
     const target = `${this.#folder}/repaired-${this.story.length}`
+    this.#inherit(target, this.#data)
+    this.#excused.add(target)
     if ((await repairStore(this.#data, { target, config: settings })).isWritten) this.putBack(target)
   }
 
   convert(): Promise<unknown> {
-    return convert(this.#data, { ...settings, backend: this.#random.pick(backends), keepId: true })
+    this.#excused.add(this.#data)
+    return convert(this.#data, { ...settings, backend: this.#random.pick(backends) })
   }
 
   async restore(): Promise<void> {
     const { storeId, sequence } = this.#random.pick(this.#taken)
     fs.rmSync(this.#data, { recursive: true })
-    await restore(this.#target, this.#data, { storeId, backup: sequence, clock })
+    await restore(this.#target, this.#data, { storeId, backup: sequence, takeOver: true, clock })
+    this.#excused.add(this.#data)
+    await this.backUp()
   }
 
   async prune(): Promise<void> {
@@ -203,7 +252,26 @@ class Life {
 
   async backUp(): Promise<void> {
     const kind = this.#random.chance(5) ? 'full' : 'incremental'
-    await withStore(this.#data, (store) => this.#take(store, kind))
+    const take = (): Promise<void> => withStore(this.#data, (store) => this.#take(store, kind))
+    const writes = this.#writes.get(this.#data) ?? []
+    try {
+      await take()
+      const lost = this.#backedUp.filter((write) => !writes.includes(write))
+      if (!this.#excused.has(this.#data)) assert.deepEqual(lost, [], 'a backup has given up writes unasked')
+    } catch (error) {
+      const isRefused = hasCode(error, 'backup.behind') || hasCode(error, 'backup.not_owner')
+      if (
+        !isRefused ||
+        !this.story.slice(this.story.findLastIndex((one) => / at revision /.test(one))).includes('putBack')
+      )
+        throw error
+      await this.#check(this.#taken.at(-1)!.storeId)
+      this.story.push('(adopt)')
+      await orbitOk(['backup', 'adopt', '--data', this.#data, '--to', this.#target])
+      await take()
+    }
+    this.#backedUp = writes
+    this.#excused.delete(this.#data)
     await this.#check(this.#taken.at(-1)!.storeId)
   }
 
@@ -224,7 +292,11 @@ class Life {
       if (index === taken.length - 1) choices.push({})
       const choice = this.#random.pick(choices)
       const path = `${this.#folder}/restored`
-      await restore(this.#target, path, { storeId, clock, ...choice })
+      await restore(this.#target, path, {
+        ...(Object.keys(choice).length > 0 || storeId !== this.#taken.at(-1)!.storeId ? { storeId } : {}),
+        clock,
+        ...choice,
+      })
       assert.deepEqual(await withStore(path, stateOf), state, `backup ${sequence}, by ${JSON.stringify(choice)}`)
       fs.rmSync(path, { recursive: true })
     }
@@ -236,7 +308,7 @@ for (const backend of backends) {
     test(`no event changes what a backup restores, starting on ${backend} (seed ${seed})`, async (t) => {
       const life = new Life(temporaryFolder(t).path, seed)
       await life.live(backend).catch((cause: unknown) => {
-        throw new Error(life.story.join(' '), { cause })
+        throw new Error(`${life.story.join(' ')}: ${String(cause)}`, { cause })
       })
     })
   }

@@ -9,6 +9,7 @@ import { KiB, MiB } from '@orbitkv/base'
 import { installSnapshot } from '@orbitkv/log'
 import { realDisk } from '@orbitkv/runtime'
 import { type Backend, convert, exportStore, type OpenOptions, open, repairStore, restore, type Store } from 'orbitkv'
+import { orbitOk } from '../support/orbit.ts'
 import { newDirectory, tableBackends } from './backends.ts'
 
 const small = { segmentBytes: 64 * KiB, zeroAheadBytes: 16 * KiB, reserveBytes: 0, lsmMemtableBytes: 1 * MiB }
@@ -116,6 +117,7 @@ for (const backend of tableBackends) {
       await writeAndBackUp(path, 'one', 5)
       cpSync(path, copy, { recursive: true })
       await writeAndBackUp(path, 'old', 5)
+      await orbitOk(['backup', 'adopt', '--data', copy, '--to', target])
       const expected = await writeAndBackUp(copy, 'new', 6)
       await restore(target, restored)
       assert.deepEqual(await using(restored, {}, entriesOf), expected)

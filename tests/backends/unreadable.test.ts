@@ -41,7 +41,7 @@ test('repair of btree loses no more to an unreadable page than to a zeroed one',
   const valueOf = (key: string): string => key.padEnd(key === 'key-7' ? 6000 : 500, '.')
   const store = await open(path, { ...config, backend: 'btree', historyRevisionsMax: 1 })
   for (const key of keys) await store.put(key, valueOf(key))
-  await store.compact()
+  await store.compact({ keepHistory: false })
   await store.close()
 
   const savedOn = async (disk: Disk): Promise<string[]> => {

@@ -5,6 +5,7 @@ import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:f
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { schemas } from '@orbitkv/node'
+import { open } from 'orbitkv'
 import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
 import { root, temporaryFolder } from '../support/files.ts'
 import { orbit, orbitJson, orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
@@ -49,9 +50,9 @@ async function steps(target: string, folder: string, env: Record<string, string>
   const checked = await orbitJson<{ ok: boolean }>(['backup', 'verify', ...to], schemas.backupVerify.fields, options)
   assert.equal(checked.ok, true)
   assert.match((await orbitOk(['backup', 'prune', ...to, '--keep', '1h'], options)).stdout, /3 backups kept/)
-  await orbitJson(['backup', 'prune', ...to], schemas.backupPrune.fields, options)
+  await orbitJson(['backup', 'prune', ...to, '--keep', '30d'], schemas.backupPrune.fields, options)
   assert.match(
-    (await orbitOk(['backup', 'prune', ...to], options)).stdout,
+    (await orbitOk(['backup', 'prune', ...to, '--keep', '30d'], options)).stdout,
     /^removed 0 backups and 0 objects; 3 backups kept/,
   )
 
@@ -67,7 +68,9 @@ async function steps(target: string, folder: string, env: Record<string, string>
   assert.match((await orbitOk(first, options)).stdout, /^restored: first from .*, revision 1 of .*, 1 key, /)
   assert.equal((await orbitOk(['get', 'user:1', '--data', 'first'], options)).stdout, 'Ada')
   const soon = new Date(Date.now() + 60_000).toISOString()
-  await orbitOk(['restore', ...from, '--at', soon, '--data', 'soon'], options)
+  const late = await orbit(['restore', ...from, '--at', soon, '--data', 'soon'], options)
+  const [, reached] = /end at (\S+),.*backup\.not_reached/.exec(late.stderr) ?? []
+  await orbitOk(['restore', ...from, '--at', reached, '--data', 'soon'], options)
   assert.equal((await orbitOk(['get', 'user:2', '--data', 'soon'], options)).stdout, 'Edsger')
 
   const again = await orbit(first, options)
@@ -78,7 +81,8 @@ async function steps(target: string, folder: string, env: Record<string, string>
     beyond.stderr,
     /revision 999 cannot be restored from .*, which has revisions 0 to 3 .*\(backup\.not_covered\)/,
   )
-  // The restored store has a new id, so it can be backed up to the same target.
+  assert.match((await orbit(['backup', '--data', 'latest', ...to], options)).stderr, /backup\.not_owner/)
+  await orbitJson(['backup', 'adopt', '--data', 'latest', ...to], schemas.backupAdopt.fields, options)
   await orbitOk(['backup', '--data', 'latest', ...to], options)
   const heir = await orbitJson<{ from: string }>(
     ['restore', ...from, '--data', 'heir'],
@@ -86,10 +90,6 @@ async function steps(target: string, folder: string, env: Record<string, string>
     options,
   )
   assert.notEqual(heir.from, made.store)
-  // Neither of two stores that were restored from one backup has replaced the other.
-  await orbitOk(['backup', '--data', 'first', ...to], options)
-  const several = await orbit(['restore', ...from, '--data', 'none'], options)
-  assert.match(several.stderr, /backup\.which_store/)
   await orbitOk(['restore', ...from, '--store', made.store, '--data', 'named'], options)
 }
 
@@ -183,10 +183,12 @@ test('a server backs its store up while it runs', async (context) => {
   assert.equal((await orbitOk(['get', 'a', '--data', 'new'], options)).stdout, '1')
 })
 
-test('backup verify does not report a backup as valid if it could not check its cold objects', async (context) => {
+test('a backup of a tiered store needs its cold tier, and then verifies without it', async (context) => {
   const folder = temporaryFolder(context).path
-  cpSync(join(root, 'fixtures/tiers-v1/mmap/data'), join(folder, 'data'), { recursive: true })
-  await orbitOk(['backup', '--data', 'data', '--to', 'backups'], { folder })
-  const { stdout } = await orbitOk(['backup', 'verify', '--to', 'backups'], { folder })
-  assert.match(stdout, /^not checked: 1 cold object.*\nno damage found: /)
+  cpSync(join(root, 'fixtures/tiers-v1/mmap'), folder, { recursive: true })
+  const backUp = ['backup', '--data', 'data', '--to', 'backups']
+  assert.match((await orbit(backUp, { folder })).stderr, /backup\.cold_unread/)
+  const store = await open(join(folder, 'data'), { tiering: { coldTarget: join(folder, 'cold') } })
+  await store.backup(join(folder, 'backups')).finally(() => store.close())
+  assert.match((await orbitOk(['backup', 'verify', '--to', 'backups'], { folder })).stdout, /^valid: /)
 })

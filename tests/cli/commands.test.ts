@@ -104,7 +104,7 @@ test('commands on a directory', async (context) => {
   )
   assert.equal(report.ok, true)
   const compacted = await orbitJson<{ bytesBefore: number; bytesAfter: number }>(
-    ['compact', '--data', 'store'],
+    ['compact', '--drop-history', '--data', 'store'],
     schemas.compact.fields,
     { folder: folder.path },
   )

@@ -20,17 +20,22 @@ function setUp(t: TestContext) {
   return { folder, data: `${folder}/data`, run }
 }
 
-test('the backups of an old copy hide no earlier backup', async (t) => {
+test('an old copy is refused until it is adopted, and then hides no earlier backup', async (t) => {
   const { folder, data, run } = setUp(t)
   await run('put order old --data data')
   fs.cpSync(data, `${folder}/copy`, { recursive: true })
   await run('put order new --data data')
   const { finishedAt } = JSON.parse((await run('backup --data data --to backups --json')).stdout)
+  assert.match((await run('backup --data copy --to backups', 4)).stderr, /orbit backup adopt.*backup\.behind/)
+  assert.match((await run('backup adopt --data copy --to backups')).stdout, /old copy, and continues from revision 1,0/)
   await run('backup --data copy --to backups')
+  await run('put order later --data data')
+  await run('compact --drop-history --data data')
+  assert.match((await run('backup --data data --to backups', 4)).stderr, /backup\.behind/)
   const list = await run('backup list --to backups')
-  assert.match(list.stderr, /backup 10000 does not continue the one before/)
   assert.match(list.stdout, /^store .*\n.*kind.*\n +1 +full.*\n *10000 +full.*\nup to .*\n$/)
-  assert.match((await run('restore --from backups --data newest')).stderr, new RegExp(`lacks writes.*${finishedAt}`))
+  await run('restore --from backups --data newest')
+  assert.equal((await run('get order --data newest')).stdout.trim(), 'old')
   for (const [index, flag] of [`--at ${finishedAt}`, '--backup 1'].entries()) {
     assert.equal((await run(`restore --from backups --data r${index} ${flag}`)).stderr, '')
     assert.equal((await run(`get order --data r${index}`)).stdout.trim(), 'new')
@@ -39,7 +44,7 @@ test('the backups of an old copy hide no earlier backup', async (t) => {
   await run('restore --from backups --data none --backup 1 --at 1', 2)
 })
 
-test('once one shard of an old copy has taken a write, a time selects that copy on every shard', async (t) => {
+test('an old copy of a sharded directory writes nothing until it is adopted, and then a time selects it on every shard', async (t) => {
   const { folder, run } = setUp(t)
   const keys = [...'abcd']
   const putAll = async (value: string): Promise<void> => {
@@ -51,6 +56,10 @@ test('once one shard of an old copy has taken a write, a time selects that copy 
   fs.cpSync(`${folder}/data`, `${folder}/copy`, { recursive: true })
   await putAll('abandoned')
   await run('backup --data data --to backups')
+  const before = fs.globSync(`${folder}/backups/**`)
+  await run('backup --data copy --to backups', 4)
+  assert.deepEqual(fs.globSync(`${folder}/backups/**`), before)
+  await run('backup adopt --data copy --to backups')
   await run('put a new --data copy')
   const time = new Date().toISOString()
   await run('backup --data copy --to backups')
@@ -60,44 +69,62 @@ test('once one shard of an old copy has taken a write, a time selects that copy 
   assert.deepEqual(values, ['new', 'old', 'old', 'old'])
 })
 
-test('a conversion warns of lost compression, and with --keep-id backup jobs go on', async (t) => {
+test('a conversion warns of lost compression, and backup jobs go on', async (t) => {
   const { data, run } = setUp(t)
   const store = await open(data, { compression: 'zstd' })
   await store.put('key', 'value')
   await store.close()
   const { store: id } = JSON.parse((await run('backup --data data --to backups --json')).stdout)
-  assert.match((await run('convert --data data --to lsm_tree --keep-id')).stderr, /does not use the store's zstd/)
+  assert.match((await run('convert --data data --to lsm_tree')).stderr, /does not use the store's zstd/)
   assert.match((await run('convert --data data --to mmap --keep-id')).stderr, /run orbit compact --compression zstd/)
-  for (const action of ['now', 'verify', 'prune']) await run(`backup ${action} --data data --to backups`)
+  for (const action of ['now', 'verify', 'prune --keep 30d']) await run(`backup ${action} --data data --to backups`)
   assert.match((await run(`backup verify --to backups --store ${id}`)).stdout, /2 backups/)
 })
 
-test('a converted copy and its original keep their backups apart in one target', async (t) => {
-  const { folder, data, run } = setUp(t)
+test('a rehearsal is refused, and a restore that takes over displaces the original', async (t) => {
+  const { run } = setUp(t)
+  const newest = async (path: string): Promise<string> => {
+    await run(`restore --from backups --data ${path}`)
+    return (await run(`get owner --data ${path}`)).stdout.trim()
+  }
   await run('put owner original --data data')
-  fs.cpSync(data, `${folder}/copy`, { recursive: true })
-  const { stderr } = await run('convert --data copy --to lsm_tree')
-  await run('put owner copy --data copy')
-  const { store: id } = JSON.parse((await run('backup --data data --to backups --json')).stdout)
-  await run('backup --data copy --to backups')
-  await run(`restore --from backups --store ${id} --data restored`)
-  assert.equal((await run('get owner --data restored')).stdout.trim(), 'original')
-  assert.match(stderr, /new id.*--store ID/)
+  await run('backup --data data --to backups')
+  assert.match((await run('backup prune --to backups', 2)).stderr, /--keep 30d.*cli\.no_retention/)
+  assert.equal(await newest('rehearsal'), 'original')
+  await run('put owner rehearsal --data rehearsal')
+  const { stderr } = await run('backup --data rehearsal --to backups', 4)
+  await run('restore --from backups --data heir --take-over')
+  await run('backup --data data --to backups', 4)
+  assert.equal(await newest('before-its-backup'), 'original')
+  await run('put owner heir --data heir')
+  await run('backup --data heir --to backups')
+  assert.equal(await newest('after-its-backup'), 'heir')
+  await run(/orbit (backup adopt[^`]*)/.exec(stderr)![1].replace('TARGET', 'backups'))
+  await run('backup --data rehearsal --to backups')
+  assert.equal(await newest('adopted'), 'rehearsal')
+  await run('backup adopt --to backups --store 12', 2)
+  await run('restore --from backups --data none --at 2027-02-31T00:00:00Z', 2)
+})
+
+test('a divided copy is told that it has a new id', async (t) => {
+  const { run } = setUp(t)
+  await run('put owner original --data data')
   await run('convert --data data --shards 2 --into divided --keep-id', 2)
   const divided = await run('convert --data data --shards 2 --into divided')
   assert.match(divided.stdout, /^copied: .*\nserve it with: .*\n$/)
-  assert.match(divided.stderr, /new id.*--store ID/)
+  assert.match(divided.stderr, /new id.*orbit backup adopt/)
 })
 
 for (const share of [false, true]) {
-  test(`compact --keep-history keeps the history of a ${share ? 'shared' : 'closed'} store`, async (t) => {
+  test(`compact keeps the history of a ${share ? 'shared' : 'closed'} store`, async (t) => {
     const { data, run } = setUp(t)
     let store = await open(data, { historyMs: day, share })
     const at = await store.put('key', 'old')
     await store.put('key', 'new')
     if (!share) await store.close()
-    assert.equal((await run('compact --data data --keep-history')).stderr, '')
+    assert.equal((await run('compact --data data')).stderr, '')
     if (!share) store = await open(data, { historyMs: day })
+    await store.compact()
     assert.equal(new TextDecoder().decode(store.get('key', { at })), 'old')
     await store.close()
   })

@@ -21,6 +21,8 @@ test("a node's outdated store is refused under the node's settings, and otherwis
     for (const command of ['get a', 'put a new', 'backup --to backups', 'verify', 'compact', 'orders depth']) {
       assert.match((await orbit(command.split(' '), options)).stderr, /--url.*engine\.not_a_store/, command)
     }
+    const backup = await orbit(['backup', '--data', data, '--to', 'backups'], { folder })
+    assert.match(backup.stderr, /--url.*engine\.not_a_store/)
     const { stdout, stderr } = await orbitOk(['get', 'a', '--data', data], options)
     assert.equal(stdout, 'old')
     assert.match(stderr, /^warning: .*outdated.*\n$/)

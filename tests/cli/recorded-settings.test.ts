@@ -76,10 +76,12 @@ test('every writing command keeps the record, and the history unless it says oth
     assert.deepEqual([code, /warning/.test(stderr), await hasHistory()], [0, false, true], `${line}: ${stderr}`)
   }
   assert.deepEqual(optionsIn(`${folder}/two`), recorded)
-  assert.doesNotMatch((await run('compact --compression zstd', env)).stderr, /decompresses/)
+  assert.equal((await run('compact', env)).code, 0)
+  assert.match((await run('convert --to lsm_tree', env)).stderr, /convert\.drops_history/)
+  assert.equal(await hasHistory(), true)
+  assert.equal((await run('compact --drop-history', env)).code, 0)
   assert.equal(await hasHistory(), false)
-  assert.match((await run('compact --json', env)).stderr, /drops all history.*decompresses it/s)
-  assert.match((await run('convert --to lsm_tree', env)).stderr, /convert drops all history/)
+  assert.equal((await run('convert --to lsm_tree --drop-history', env)).code, 0)
   assert.partialDeepStrictEqual(fs.statSync(record), { ino, mtimeMs }, 'nor does its program write it again')
 })
 
@@ -90,7 +92,7 @@ test('a recorded limit refuses no command, and one that exceeds the quota says s
   assert.match(await put(2 * MiB), /value_too_large/)
   fs.writeFileSync(record, `{"format":1,"options":{"storedBytesMax":${64 * KiB},"valueBytesMax":${12 * MiB}}}`)
   assert.match((await orbitOk(['import', 'rows.csv'], { folder })).stderr, /ORBIT_QUOTA_EXCEEDED.*64.0 KiB/)
-  for (const line of ['del key', 'del a', 'compact']) assert.equal((await run(line)).code, 0, line)
+  for (const line of ['del key', 'del a', 'compact --drop-history']) assert.equal((await run(line)).code, 0, line)
   assert.doesNotMatch((await orbitOk(['put', 'a', '1'], { folder })).stderr, /QUOTA/)
   assert.equal(await put(9 * MiB), '')
 })
@@ -119,7 +121,7 @@ test('backups, restores, conversions and repairs carry the record', async (t) =>
   const log = `${folder}/data/log-00/${fs.readdirSync(`${folder}/data/log-00`).filter((name) => name.endsWith('.log'))[1]}`
   fs.writeFileSync(log, fs.readFileSync(log).fill(1, 8 * KiB, 9 * KiB))
   await ok('repair --data data --to @repaired')
-  await ok('convert --data restored --to lsm_tree')
+  await ok('convert --data restored --to lsm_tree --drop-history')
   for (const name of ['restored', 'data-restored', 'two-restored', 'repaired'])
     assert.deepEqual(optionsIn(`${folder}/${name}`), recorded, name)
 })

@@ -11,7 +11,7 @@ test('each start has the data of the one before', async (t) => {
   t.after(() => rmSync(folder, { recursive: true }))
   for (let start = 0; start < 4; start++) {
     const path = `${folder}/${start}`
-    if (start > 0) await restore(`${folder}/backups`, path)
+    if (start > 0) await restore(`${folder}/backups`, path, { takeOver: true })
     const store = await open(path)
     try {
       assert.equal([...store.range()].length, start)

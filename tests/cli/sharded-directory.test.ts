@@ -78,7 +78,7 @@ test('a sharded directory', async (t) => {
   await t.test('is backed up offline, and a shard without a backup is detected', async () => {
     await ok('backup', '--to', 'offline')
     assert.match(await ok('backup', 'verify', '--to', 'offline'), /^valid: .* 4 backups/)
-    assert.match(await ok('backup', 'prune', '--to', 'offline'), /4 backups kept/)
+    assert.match(await ok('backup', 'prune', '--to', 'offline', '--keep', '30d'), /4 backups kept/)
     rmSync(globSync(join(folder, 'offline/sets/*-2-*'))[0])
     // Each shard's directory has a copy of its member record.
     await ok('restore', '--from', 'offline', '--data', 'from-copy')

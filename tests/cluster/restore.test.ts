@@ -13,7 +13,9 @@ test('each node restores its own shards', { skip: missingEtcd }, (t) =>
   restoreDrill(t, { from: 1, to: [2], shards: 3, values: 64 }),
 )
 
-test('a wrong cold bucket fails the restore, and the right one serves', { skip: missingEtcd || noMinio }, async (t) => {
+test('a restore fills a new cold bucket, from which the cluster serves', {
+  skip: missingEtcd || noMinio,
+}, async (t) => {
   preferThisProcess()
   const s3 = await startS3()
   t.after(() => s3.close())
@@ -26,15 +28,12 @@ test('a wrong cold bucket fails the restore, and the right one serves', { skip: 
   const cluster = new TestCluster(t, { size: 1, env: { ...s3Env, ...coldEnv(s3.endpoint) } })
   await cluster.startCoordinator()
   const node = await cluster.addNode()
-  const restore = (bucket: string) =>
-    orbit(
-      ['restore', '--cluster', '--cluster-size=1', '--node-id=n1', '--from', `${root}/backups`, '--data', node.data],
-      {
-        env: { ...node.env, ORBIT_DATA_TIERING_COLD_BUCKET: bucket },
-      },
-    )
-  assert.match((await restore('bucket/another')).stderr, /tier\.wrong_bucket/)
-  assert.match((await restore('')).stdout, /^not checked: the cold values of shard 0/m)
+  node.env.ORBIT_DATA_TIERING_COLD_BUCKET = 'bucket/another'
+  const flags = ['--cluster', '--cluster-size=1', '--node-id=n1', '--from', `${root}/backups`, '--data', node.data]
+  const { code, stdout, stderr } = await orbit(['restore', ...flags, '--take-over'], { env: node.env })
+  assert.equal(code, 0, stderr)
+  const { owner } = JSON.parse((await orbit(['backup', 'list', '--to', `${root}/backups`, '--json'])).stdout)
+  assert.ok(stdout.includes(`of cluster ${owner}`), stdout)
   await node.start()
   await cluster.untilHealthy()
   assert.equal(await (await fetch(`${node.url}/v1/kv/${keyOf(1)}`)).text(), valueOf(1))

@@ -78,23 +78,23 @@ test('the runbook', { skip: missingEtcd }, async (t) => {
     await cluster.untilHealthy()
   })
 
-  await t.test('nodes that are put back to old copies serve them, and warn until confirm', async () => {
+  await t.test('nodes that are put back to old copies serve them only after a recovery', async () => {
     const restart = async (change: (data: string) => void): Promise<void> => {
       await Promise.all(cluster.nodes.map((node) => node.kill('SIGTERM')))
       for (const { id } of cluster.nodes) change(join(cluster.directory, id))
       await Promise.all(cluster.nodes.map((node) => node.start()))
-      await assertKeys(n1)
     }
     await restart((data) => cpSync(data, `${data}.copy`, { recursive: true }))
+    await assertKeys(n1)
     await eventually(() => ask(n1, 'SET', 'later', 'x'))
     await restart((data) => {
       rmSync(data, { recursive: true })
       renameSync(`${data}.copy`, data)
     })
+    await eventually(async () => (await cluster.command('recover')).stderr.includes('cluster.majority_lost'))
+    await run(0, 'recover', '--accept-data-loss')
+    await assertKeys(n1)
     assert.equal(await eventually(() => ask(n1, 'MGET', 'later')).then(String), '')
-    await statusShows(/orbit cluster confirm/)
-    assert.deepEqual(JSON.parse(await run(0, 'confirm', '--json')).shards, [{ id: 0 }])
-    await eventually(async () => !(await cluster.command('status')).stdout.includes('orbit cluster confirm'))
     await cluster.untilHealthy()
   })
 

@@ -49,7 +49,7 @@ for (let number = first; ; number++) {
     underWay.delete(written)
   })
   underWay.add(written)
-  if (compacts > 0 && number % compacts === 0) void store.compact()
+  if (compacts > 0 && number % compacts === 0) void store.compact({ keepHistory: false })
   // Bursts of different sizes: a sync covers one batch or many.
   if (underWay.size >= underWayMax || random.chance(8)) await Promise.race(underWay)
 }

@@ -1,6 +1,6 @@
 /** The operator copies the disks of a running cluster one after another, and later puts all of them back. */
 
-import { type ClusterClient, clusterStatus, confirmGoneBack } from '@orbitkv/cluster'
+import { type ClusterClient, recoverCluster } from '@orbitkv/cluster'
 import { snapshotDisk } from '@orbitkv/simulation'
 import type { Life } from './life.ts'
 import { Violation } from './model.ts'
@@ -46,17 +46,16 @@ export async function putBackCopies(life: Life, change: (life: Life) => Promise<
   for (const putBack of putBacks) putBack()
   for (const machine of machines) site.switchOn(machine)
   site.recoveredAt = clock.now()
+  await life.untilFaultEnds()
+  await clock.sleep(8000)
+  if (site.shards.some((shard) => site.cluster.leaderOf(shard) !== undefined))
+    throw new Violation('lost write', 'the copies serve before an operator has accepted the loss')
+  const recover = (client: ClusterClient) => recoverCluster(client, { peers: site.addresses, acceptDataLoss: true })
+  await command(life, site, 'cluster recover --accept-data-loss', recover)
   if (!(await life.until(() => site.shards.every((shard) => site.cluster.leaderOf(shard) !== undefined))))
-    throw new Violation('no way back', 'the copies need an operator')
+    throw new Violation('no way back', 'the copies do not serve after the recovery')
   site.recoveredAt = clock.now()
   await settle(life)
-  const warnings = async (client: ClusterClient): Promise<number> =>
-    (await clusterStatus(client)).shards.filter(({ problem }) => problem?.includes('orbit cluster confirm')).length
-  if ((await command(life, site, 'cluster status', warnings)) !== site.shards.length)
-    throw new Violation('lost write', 'the status does not name every shard that has gone back')
-  await command(life, site, 'cluster confirm', confirmGoneBack)
-  if ((await command(life, site, 'cluster status', warnings)) !== 0)
-    throw new Violation('no way back', 'the status still warns')
 }
 
 /** The highest committed revision of each shard on these machines. */

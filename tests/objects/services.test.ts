@@ -190,7 +190,7 @@ test('a download that keeps stalling times out', async (t) => {
 test('an endpoint from the environment gets the request for encryption, and addressing selects the host name', async (t) => {
   const requests: IncomingMessage[] = []
   const server = await startFaulty((request, ...rest) => {
-    if (request.method === 'PUT') requests.push(request)
+    if (request.method === 'PUT' && !request.url!.includes('probe')) requests.push(request)
     ;(request.method === 'PUT' ? accept : errorAnswer(403, 'AccessDenied'))(request, ...rest)
   })
   t.after(() => server.close())
@@ -225,36 +225,47 @@ for (const [status, code] of [
   [403, 'AccessDenied'],
   [400, 'InvalidEncryptionAlgorithmError'],
 ] as const) {
-  test(`an endpoint from the environment that answers encryption with ${code} gets uploads without it`, async (t) => {
+  test(`an endpoint from the environment that answers encryption with ${code} gets no upload without it`, async (t) => {
     const asked: boolean[] = []
     const server = await startFaulty((request, ...rest) => {
       const { method, url = '', headers } = request
       if (method === 'GET') return errorAnswer(403, 'AccessDenied')(request, ...rest)
       const isAsked = 'x-amz-server-side-encryption' in headers
-      if (!url.includes('uploadId')) asked.push(isAsked)
+      if (method !== 'DELETE' && !url.includes('probe')) asked.push(isAsked)
       ;(isAsked ? errorAnswer(status, code) : accept)(request, ...rest)
     })
     t.after(() => server.close())
     process.env.AWS_ENDPOINT_URL = server.endpoint
     t.after(() => delete process.env.AWS_ENDPOINT_URL)
-    const emitWarning = t.mock.method(process, 'emitWarning', () => {})
     const upload = async (query: string, bytes: Buffer, s3 = {}): Promise<void> => {
       const parts = { disk: realDisk(), clock: realClock, randomUint32: realRandomUint32, s3 }
       const objects = await openObjects(`s3://vault-${status}?region=r&${query}`, parts)
       t.after(() => objects.close())
       for (const key of ['first', 'second']) await objects.put(key, bytes)
     }
-    for (const bytes of status === 501 ? [body, Buffer.alloc(17 * MiB)] : [body]) {
-      await upload('', bytes)
-      assert.deepEqual(asked.splice(0), [true, false, false])
-    }
-    const warnings = emitWarning.mock.calls.map((call) => JSON.stringify(call.arguments))
-    assert.equal(warnings.filter((text) => text.includes('ORBIT_NOT_ENCRYPTED')).length, 1)
-    await upload('enable_server_side_encryption=true', body)
-    await upload('', body, { enableServerSideEncryption: true })
-    assert.deepEqual(asked.splice(0), [true, false, false, true, false, false])
-    await assert.rejects(upload('kms_key=key', body))
+    for (const bytes of status === 501 ? [body, Buffer.alloc(17 * MiB)] : [body])
+      await assert.rejects(upload('', bytes))
     await assert.rejects(upload(`endpoint=${server.endpoint}`, body))
-    assert.deepEqual(asked, [true, true])
+    assert.deepEqual(new Set(asked.splice(0)), new Set([true]))
+    await upload('enable_server_side_encryption=false', body)
+    assert.deepEqual(asked, [false, false])
   })
 }
+
+test('an upload through a gateway keeps the KMS key of a bucket whose setting cannot be read', async (t) => {
+  const uploads: string[] = []
+  const server = await startFaulty((request, response, ...rest) => {
+    const { method, url = '', headers } = request
+    if (method === 'GET') return errorAnswer(403, 'AccessDenied')(request, response, ...rest)
+    const applied = String(headers['x-amz-server-side-encryption'] ?? 'aws:kms')
+    if (method === 'PUT' && !url.includes('probe')) uploads.push(applied)
+    response.setHeader('x-amz-server-side-encryption', applied)
+    accept(request, response, ...rest)
+  })
+  t.after(() => server.close())
+  const parts = { disk: realDisk(), clock: realClock, randomUint32: realRandomUint32 }
+  const objects = await openObjects(`s3://vault?endpoint=${server.endpoint}`, parts)
+  t.after(() => objects.close())
+  for (const key of ['first', 'second']) await objects.put(key, body)
+  assert.deepEqual(uploads, ['aws:kms', 'aws:kms'])
+})

@@ -205,9 +205,11 @@ test('under Object Lock, nothing of a backup or of the cold tier is replaced or 
     Versions.filter(({ IsLatest, Key }) => !IsLatest && !Key!.startsWith('tier/claims/')),
     [],
   )
+  await restore(target, `${root}/restored`)
+  // The retention period ends at the newest backup.
+  await backUp(store, { vault, disk: realDisk(), clock, kind: 'incremental' })
   const env = { ...s3Env, ORBIT_BACKUP_KEEP: '1h', ORBIT_BACKUP_FULL_EVERY: '1h' }
   assert.match((await orbitOk(['backup', 'prune', '--to', target], { env })).stdout, /still retains \d+ expired backup/)
-  await restore(target, `${root}/restored`)
   const restored = await openTiered(`${root}/restored`, tiering)
   t.after(() => restored.close())
   await assertWhole(restored, 1)

@@ -222,7 +222,7 @@ test('a repaired store is still tiered, and keeps the objects of its backups', a
   const beforeBackup = new Date(clock.now())
   advance(hour)
   // As `orbit backup --data` does, it closes before it renews its claim.
-  const stopped = await openTiered(data, undefined, { clock })
+  const stopped = await open(data)
   await stopped.backup(join(root, 'backups'))
   await stopped.close()
   rmSync(join(data, 'orbit.json'))

@@ -40,7 +40,7 @@ test('commands, blocked clients, transactions and scripts fetch cold values', { 
     await redis.hset('hash', fields)
     await redis.rpush('list', ...Object.values(fields))
   })
-  await orbitOk(['compact', '--data', data], options)
+  await orbitOk(['compact', '--drop-history', '--data', data], options)
   const moved = await orbitOk(['tier', 'move', '--to', 'cold', '--data', data, '--json'], options)
   assert.ok((JSON.parse(moved.stdout).stores[0] as TierStatus).coldBytes > 8 * 1024 * 1024 + 100_000)
 

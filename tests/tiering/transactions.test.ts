@@ -31,7 +31,7 @@ test('a MULTI over two shards fetches cold values and commits whole', { skip: no
     })
   }
   await serve((redis) => redis.mset({ a: 'A'.repeat(5000), b: 'B'.repeat(5000) }))
-  await orbitOk(['compact', '--data', data], options)
+  await orbitOk(['compact', '--drop-history', '--data', data], options)
   await orbitOk(['tier', 'move', '--to', 'cold', '--data', data], options)
   await serve(async (redis) => {
     const replies = await redis.multi().incr('{a}n').append('a', 'x').incr('{b}n').append('b', 'x').exec()

@@ -86,6 +86,19 @@ export const cliErrors = defineErrors('cli', {
     retry: 'no',
     text: 'no backup target is set; name it with {flag} TARGET, or set backup.target in orbit.toml',
   },
+  no_retention: {
+    retry: 'no',
+    text: '{target} records no retention period, so nothing was deleted; add one, such as --keep 30d',
+  },
+  source_needed: {
+    retry: 'no',
+    text: 'the backup of shard {shards} has writes that its best copy lacks, so nothing was changed; add --restore {shards} to start from the backup, or --from-copy {shards} to give those writes up',
+  },
+  drops_history: {
+    retry: 'no',
+    text: '{path} has recorded how much history to keep, and a conversion would drop all of it; to accept that, add --drop-history',
+  },
+  bad_store_id: { retry: 'no', text: '{given} is not the id of a store, which has 32 hexadecimal digits' },
   bad_moment: {
     retry: 'no',
     text: '--at {given} is neither a revision nor a time; give a number, or a time with a time zone such as 2026-11-21T12:00:00Z',

@@ -8,7 +8,7 @@
 import { resolve } from 'node:path'
 import type { BackupKind, BackupRepository, BackupRepositoryOptions, Moment, RestoreReport } from '@orbitkv/backup'
 import { hasCode, isBytes, isDate, warnOnce } from '@orbitkv/base'
-import { readSettingsRecord } from '@orbitkv/engine'
+import { readSettingsRecord, retainsHistory } from '@orbitkv/engine'
 import type { S3Config } from '@orbitkv/objects'
 import {
   type Clock,
@@ -20,7 +20,13 @@ import {
   resolvePath,
   type Timer,
 } from '@orbitkv/runtime'
-import { checkOptionNames, EngineStore, type EngineStoreOptions, storeErrors } from '@orbitkv/store'
+import {
+  type CompactOptions,
+  checkOptionNames,
+  EngineStore,
+  type EngineStoreOptions,
+  storeErrors,
+} from '@orbitkv/store'
 import { openErrors } from './engines.ts'
 import type { Store } from './store.ts'
 
@@ -35,7 +41,10 @@ export interface RepositoryOptions {
 }
 
 export interface BackupOptions extends RepositoryOptions {
-  /** Default: `incremental`, which copies what is new since the target's last backup, or everything if there is none. */
+  /**
+   * An `incremental` backup copies what is new since the target's last backup, or everything if there is none. Default: `full` once
+   * the last full backup is a week old, and otherwise `incremental`.
+   */
   readonly kind?: 'full' | 'incremental'
   /** Limits the copy rate. Default: 0, for no limit. */
   readonly bytesPerSecond?: number
@@ -67,8 +76,13 @@ export interface RestoreOptions extends RepositoryOptions {
   readonly at?: number | Date
   /** The backup to restore, by the `sequence` that `store.backup` returned or `orbit backup list` shows. */
   readonly backup?: number
-  /** Selects a store, if the repository holds backups of several. */
+  /** Selects a store, if the repository holds backups of several. Default: the one that owns the repository. */
   readonly storeId?: string
+  /**
+   * Makes the restored store the owner of the repository, so that it can back up to it. The backups of the original are then
+   * refused. Leave it out for a rehearsal. Default: false.
+   */
+  readonly takeOver?: boolean
   /** The disk and clock to use instead of the real ones. */
   readonly disk?: Disk
   readonly clock?: Clock
@@ -84,11 +98,12 @@ interface Environment {
 /** Restores a store from a backup repository into a new or empty directory. Fails with the same errors as `Store.backup`. */
 export async function restore(source: string, path: string, options: RestoreOptions = {}): Promise<RestoreReport> {
   checkOptions(options)
-  checkOptionNames(options, [...repositoryOptions, 'at', 'backup', 'storeId', 'disk', 'clock'], 'restore')
-  const { at, backup, storeId, progress, disk = realDisk(), clock = realClock } = options
+  checkOptionNames(options, [...repositoryOptions, 'at', 'backup', 'storeId', 'takeOver', 'disk', 'clock'], 'restore')
+  const { at, backup, storeId, takeOver = false, progress, disk = realDisk(), clock = realClock } = options
   const moment = momentOf(at)
   if (backup !== undefined && (!Number.isSafeInteger(backup) || at !== undefined))
     throw badArgument('backup', 'the number of a backup, without the option at', backup)
+  if (typeof takeOver !== 'boolean') throw badArgument('takeOver', 'a boolean', takeOver)
   const location = resolvePath(disk, path)
   // The source is resolved before the first await, after which the working directory may have changed.
   const repository = await openRepository(
@@ -97,7 +112,7 @@ export async function restore(source: string, path: string, options: RestoreOpti
     { disk, clock },
     { isPatient: true, onWithheld: (...found) => withheld.add(...found) },
   )
-  const { restore: restoreBackup, WithheldObjects } = await import('@orbitkv/backup')
+  const { restore: restoreBackup, Ownership, WithheldObjects } = await import('@orbitkv/backup')
   const withheld = new WithheldObjects()
   try {
     const report = await restoreBackup({
@@ -112,6 +127,7 @@ export async function restore(source: string, path: string, options: RestoreOpti
       ...(storeId === undefined ? {} : { storeId }),
       ...(progress === undefined ? {} : { progress }),
     })
+    if (takeOver) await new Ownership(repository, clock).transfer(report.storeId, report.sourceId)
     for (const warning of withheld.warnings) warnOnce('ORBIT_BACKUP_UNREAD', warning)
     return report
   } finally {
@@ -165,8 +181,9 @@ export class EmbeddedStore extends EngineStore implements Store {
   }
 
   async #backUp(target: string, options: BackupOptions): Promise<Backup> {
-    const { kind = 'incremental', bytesPerSecond = 0, signal, progress } = options
-    if (kind !== 'full' && kind !== 'incremental') throw badArgument('kind', 'full or incremental', kind)
+    const { kind, bytesPerSecond = 0, signal, progress } = options
+    if (kind !== undefined && kind !== 'full' && kind !== 'incremental')
+      throw badArgument('kind', 'full or incremental', kind)
     if (signal !== undefined && !(signal instanceof AbortSignal)) throw badArgument('signal', 'an AbortSignal', signal)
     if (!Number.isSafeInteger(bytesPerSecond) || bytesPerSecond < 0) {
       throw badArgument('bytesPerSecond', 'a non-negative integer', bytesPerSecond)
@@ -175,12 +192,13 @@ export class EmbeddedStore extends EngineStore implements Store {
     const closing = this.#closing.signal
     const repository = await openRepository(target, options, { disk: this.#targetDisk, clock })
     try {
-      const { backUp } = await import('@orbitkv/backup')
+      const { backUp, Ownership } = await import('@orbitkv/backup')
       const { manifest, because } = await backUp(this, {
         vault: repository,
         disk,
         clock,
         kind,
+        claim: (storeId) => new Ownership(repository, clock).claim(storeId),
         settings: readSettingsRecord(disk, this.#location)?.options,
         bytesPerSecond,
         signal: signal === undefined ? closing : AbortSignal.any([signal, closing]),
@@ -193,6 +211,16 @@ export class EmbeddedStore extends EngineStore implements Store {
     } finally {
       repository.objects.close()
     }
+  }
+
+  /** It keeps the history for which the store has recorded a retention, unless the options say otherwise. */
+  override compact(options: CompactOptions = {}): Promise<number> {
+    if (
+      options?.keepHistory !== undefined ||
+      !retainsHistory(readSettingsRecord(this.#environment.disk, this.#location))
+    )
+      return super.compact(options)
+    return super.compact({ ...options, keepHistory: true })
   }
 
   /** A reader's open files stay readable if its store is converted or replaced, but the next writer uses other files. */

@@ -8,7 +8,14 @@
 import { rm } from 'node:fs/promises'
 import { defineErrors } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
-import { type Engine, engineErrors, type RecordView, stepsAsync } from '@orbitkv/engine'
+import {
+  type Engine,
+  engineErrors,
+  type RecordView,
+  readSettingsRecord,
+  retainsHistory,
+  stepsAsync,
+} from '@orbitkv/engine'
 import { importLogStore, readCommitMark, readManifest } from '@orbitkv/log'
 import { dataDirectoryNames, hasStore, lockPath, logDirectoryOf, manifestName, manifestPath } from '@orbitkv/log/layout'
 import {
@@ -21,6 +28,7 @@ import {
   resolvePath,
   shareOfBudget,
 } from '@orbitkv/runtime'
+import { storeErrors } from '@orbitkv/store'
 import { type Backend, type OpenValues, openConfig } from './config.ts'
 import { backendIn, checkBackend, openEngine, tableOf } from './engines.ts'
 import { fitDefaults, fitToShare } from './memory-budget.ts'
@@ -28,6 +36,10 @@ import { removeWarmFiles, resolveTiers, type TierOptions, withTiering } from './
 
 export const convertErrors = defineErrors('convert', {
   not_durable: { retry: 'no', text: 'cannot convert {path} to the backend memory, which keeps nothing on disk' },
+  drops_history: {
+    retry: 'no',
+    text: '{path} has recorded how much history to keep, and a conversion would drop all of it; to accept that, add --drop-history or the option dropHistory',
+  },
   indivisible: {
     retry: 'no',
     text: 'cannot divide {path} among shards, because it has {what}; serve it with one worker, or start a cluster from it and split its shard',
@@ -43,11 +55,10 @@ export interface ConvertOptions extends Partial<OpenValues> {
    * locally.
    */
   readonly tiering?: TierOptions | undefined
-  /**
-   * Keeps the store's id, under which its backups are filed. Do not set it for a copy whose original stays in use, because
-   * their backups would mix. Default: false, which gives the store a new id.
-   */
-  readonly keepId?: boolean | undefined
+  /** A conversion always keeps the store's id, and with it the store's backup target. */
+  readonly keepId?: true | undefined
+  /** A conversion drops the history, so a store that has recorded a retention needs this. Default: false. */
+  readonly dropHistory?: boolean | undefined
   readonly progress?: (step: 'copy' | 'verify', recordsDone: number, recordsTotal: number) => void
   /** Cancels the conversion, which leaves the store unchanged. */
   readonly signal?: AbortSignal
@@ -74,7 +85,8 @@ export async function convert(path: string, options: ConvertOptions): Promise<Co
 }
 
 async function convertAt(disk: Disk, path: string, options: ConvertOptions): Promise<ConvertReport> {
-  const { progress, signal, tiering, keepId, ...settings } = options
+  const { progress, signal, tiering, keepId = true, dropHistory, ...settings } = options
+  if (keepId !== true) throw storeErrors.bad_argument({ name: 'keepId', expected: 'true', found: String(keepId) })
   const to = checkBackend(String(settings.backend))
   if (to === 'memory') throw convertErrors.not_durable({ path })
   const values = fitDefaults(openConfig.parse({ ...settings }), settings, 1)
@@ -92,6 +104,8 @@ async function convertAt(disk: Disk, path: string, options: ConvertOptions): Pro
   try {
     await rm(staging, { recursive: true, force: true })
     if (from === to) return { from, to, records, revision }
+    if (dropHistory !== true && retainsHistory(readSettingsRecord(disk, path)))
+      throw convertErrors.drops_history({ path })
     if (source.health !== undefined && source.health.status !== 'ok') {
       throw engineErrors.read_only({ path, reason: source.health.reason })
     }
@@ -121,7 +135,7 @@ async function convertAt(disk: Disk, path: string, options: ConvertOptions): Pro
         disk,
         source,
         replica,
-        ...(keepId === true && { storeId: readManifest(disk, manifestPath(path), from).storeId }),
+        storeId: readManifest(disk, manifestPath(path), from).storeId,
         records: counted('copy', recordsOf(source, inAnyOrder)),
       })
       const copy = await openEngine(staging, fitted, { disk, replica, createIfMissing: false })

@@ -46,7 +46,7 @@ async function live(openStore: () => Promise<Store>, acknowledged: Map<string, n
     // This one follows a sync in the same segment, so it can be a direct write.
     await store.put('small', String(round))
     acknowledged.set('small', round)
-    if (round % 4 === 3) await store.compact()
+    if (round % 4 === 3) await store.compact({ keepHistory: false })
     if (round === 8) store = await store.close().then(openStore)
   }
   await store.close()

@@ -342,7 +342,7 @@ describe('watches over random histories', () => {
           if (dice < 60) await world.write()
           else if (dice < 72) world.follow()
           else if (dice < 82) await setup.clock.advanceAwaiting(random.between(1, 2000))
-          else if (dice < 84) await setup.store.compact()
+          else if (dice < 84) await setup.store.compact({ keepHistory: false })
           else if (dice < 86) await world.restart(false)
           else if (dice < 88) await world.restart(true)
           await world.observe()

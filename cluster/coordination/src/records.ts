@@ -94,8 +94,6 @@ export interface ShardRecord {
   readonly keepsPositions?: boolean | undefined
   /** Set if the last forced recovery did not start from a replica. */
   readonly forcedFrom?: 'backup' | 'nothing' | undefined
-  /** The last revision that the shard kept when it went on from old copies. An operator's confirmation removes it. */
-  readonly wentBackTo?: number | undefined
   /** Unique to the recovery that is making a copy for the shard, so that an earlier one cannot complete. */
   readonly claim?: string | undefined
 }

@@ -17,5 +17,5 @@ export {
 export { commonPrefix, isSingleKey, rangeAfter, toKeyRange } from './ranges.ts'
 export { kvService } from './service.ts'
 export { KvSession, type SessionOptions } from './session.ts'
-export type { StoredGrant } from './tokens.ts'
+export { runTokenRequest, type StoredGrant } from './tokens.ts'
 export { type WatchStep, watchRange } from './watch.ts'

@@ -1,6 +1,6 @@
 /** Stores what each access token grants, under the token's digest. Spec: docs/formats/kv-tokens-v1.md */
 
-import { copyValue, deleteChange, engineErrors, keyspaceTable, putChange } from '@orbitkv/engine'
+import { copyValue, deleteChange, engineErrors, keyspaceTable, putChange, readHistories } from '@orbitkv/engine'
 import { slotCount } from '@orbitkv/routing'
 import type { ShardOwner } from '@orbitkv/store'
 import type { TokenRequest } from './messages.ts'
@@ -33,5 +33,8 @@ export function runTokenRequest(owner: ShardOwner, request: TokenRequest): Store
   const value = Buffer.from(copyValue(record))
   if (value[0] !== formatVersion)
     throw engineErrors.newer_format({ path: 'a token', found: value[0], known: formatVersion })
-  return { grant: value.toString('utf8', 1), leftMs: record.expiresAt - owner.now() }
+  const { revision, expiresAt } = record
+  // The writes that a restore or a recovery has lost may have revoked the token.
+  if (readHistories(owner).some((start) => !start.keepsPositions && start.revision > revision)) return undefined
+  return { grant: value.toString('utf8', 1), leftMs: expiresAt - owner.now() }
 }

@@ -21,7 +21,6 @@ import { type Call, type Endpoint, type Locator, routingErrors, SlotMap } from '
 import { type Connection, every, type Timer } from '@orbitkv/runtime'
 import { loadAndRun, readOwnership } from '@orbitkv/shard'
 import { serveCopies } from './admin/copies.ts'
-import { goneBackText } from './admin/gone-back.ts'
 import { serveTimeReset } from './admin/reset-time.ts'
 import { serveVerification } from './admin/verify.ts'
 import { BusySignal } from './busy-signal.ts'
@@ -429,7 +428,7 @@ export class ClusterNode implements Locator {
     return {
       problems,
       // The node's own warnings are renewed only at intervals, and a status must not show the loss late.
-      warnings: [...quota, goneBackText(this.client) ?? [], this.#options.warnings?.() ?? []].flat(),
+      warnings: [...quota, this.#options.warnings?.() ?? []].flat(),
       replicas,
       hasBackups: this.#options.backups !== undefined,
       replicasWanted: this.#options.replicasWanted,

@@ -11,6 +11,7 @@ import type { ShardRecord } from '@orbitkv/coordination'
 import {
   dormantTicks,
   electionTicks,
+  hasGoneBack,
   isQuorum,
   type Leader,
   nodeOf,
@@ -18,7 +19,6 @@ import {
   type ReplicaContext,
   votersOf,
 } from '@orbitkv/replication'
-import { leaveOldCopies } from './admin/gone-back.ts'
 import { type ClusterClient, isNamedIn, voterNodes } from './client.ts'
 import {
   elect,
@@ -101,7 +101,7 @@ export class Supervisor implements ShardScope {
   #transfer: { readonly to: string; readonly factor: number } | undefined
   #obstacleTicks = 0
   #ticksUntilRepair = 0
-  #ticksUntilRecovery = 0
+  #hasReportedOldCopies = false
   /** The record and plan for which the last step had nothing to do, and how many more ticks may skip their checks. */
   #rest: { readonly record: ShardRecord; readonly planned: readonly string[]; ticks: number } | undefined
 
@@ -282,17 +282,7 @@ export class Supervisor implements ShardScope {
     if (replica.leader?.fence.election === record.election) return this.#lead(record, replica.leader)
     if (this.lostElection !== undefined) throw this.lostElection
     if (this.#leaderlessTicks === 0) this.#rest = { record, planned: this.#planned, ticks: restTicks }
-    else if (replica.isOldCopy) await this.#recover(record)
     if (record === this.#record) await this.#replaceLeader(record)
-  }
-
-  async #recover(record: ShardRecord): Promise<void> {
-    if (this.#ticksUntilRecovery-- > 0 || !this.#admit()) return
-    this.#ticksUntilRecovery = retryTicks
-    const recovered = await leaveOldCopies(this, this.#context.node, record)
-    for (const { id } of recovered)
-      this.#context.report('warn', 'the shard has gone back to an old copy, and starts a new history', { shard: id })
-    if (recovered.length > 0) await this.#elect(this.#record!, {}, this.#planned)
   }
 
   /** Starts an election if the shard has no leader, and this node is the one to do so. */
@@ -311,6 +301,13 @@ export class Supervisor implements ShardScope {
     const isClear = (poll: Poll): boolean => isNeeded(poll) && poll.statuses.every(({ head }) => !head.obstacle)
     const poll = await pollVoters(this, record, isClear)
     await replica.catchUpWithDamaged(poll.statuses).catch(this.#context.onError)
+    const isGoneBack = hasGoneBack(
+      record,
+      poll.statuses.map(({ head }) => head),
+    )
+    if (isGoneBack && !this.#hasReportedOldCopies)
+      this.#context.report('warn', 'the replicas of the shard are old copies, and wait for orbit cluster recover', {})
+    this.#hasReportedOldCopies = isGoneBack
     if (!(await isCurrent(this, record, poll)) || !isNeeded(poll)) {
       this.#unneededAtTicks = this.#leaderlessTicks
       return

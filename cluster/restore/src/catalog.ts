@@ -4,7 +4,7 @@
  * of its own.
  */
 
-import { type BackupRepository, chooseId, findHeir, type SetMember, type Unreadable } from '@orbitkv/backup'
+import { type BackupRepository, chooseId, type Moment, type SetMember, type Unreadable } from '@orbitkv/backup'
 import { SlotMap, serviceShardMin, shardName } from '@orbitkv/routing'
 import type { BackupTarget } from './target.ts'
 
@@ -35,21 +35,15 @@ export async function listSets(repository: BackupTarget): Promise<BackupSet[]> {
   }))
 }
 
-/** Returns the backup set with the id `wanted`, or else the only set. With a restore `point`, that may be one which replaced the others. */
+/** Returns the backup set with the id `wanted`, or else that of the target's owner at the restore point. */
 export async function pickSet(
   repository: BackupTarget,
   wanted: string | undefined,
-  point?: Parameters<typeof findHeir>[1],
+  moment?: Moment,
 ): Promise<BackupSet> {
   const sets = await listSets(repository)
-  if (point !== undefined && sets.every(({ unreadable }) => unreadable.length === 0)) {
-    const withVault = (member: SetMember) => ({ ...member, vault: repository.at(member.directory) })
-    wanted ??= await findHeir(
-      sets.map(({ id, members }) => ({ id, members: members.map(withVault) })),
-      point,
-    )
-  }
   const ids = sets.map(({ id }) => id)
+  wanted ??= await repository.ownership.choose(ids, moment !== undefined && 'time' in moment ? moment.time : undefined)
   return sets[ids.indexOf(chooseId(ids, wanted, repository.where))]
 }
 

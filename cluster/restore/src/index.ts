@@ -7,7 +7,8 @@ export type { RestoredShardOptions } from './cluster/shard.ts'
 export { describeLoss, type Loss } from './cut.ts'
 export { restoreDirectory } from './directory.ts'
 export { planStore, type RestoreSource, resolveSetMoment } from './plan.ts'
-export { pruneSet } from './prune.ts'
+export { chainsMinOf, prunePredecessors } from './predecessors.ts'
+export { keepFromIn, pruneSet } from './prune.ts'
 export {
   BackupService,
   backUpAll,

@@ -1,8 +1,9 @@
 /** Asks a lineage for paths (path.ts), and reads from the target what the answers need. */
 
 import {
+  assertNotAhead,
+  assertReached,
   backupErrors,
-  describeAhead,
   type Moment,
   momentOfTime,
   resolveMoment,
@@ -50,10 +51,10 @@ export async function resolveSetMoment(
       set.members.map((one) => StoreListing.read(repository.at(one.directory), one.storeId)),
     )
     const named = await retryMisses(() => momentOfTime(listings, moment.time))
-    for (const [index, listing] of named !== undefined && 'sequencesMax' in named ? [] : listings.entries()) {
-      for (const warning of await retryMisses(() => describeAhead(listing, moment.time)))
-        warn(`${set.members[index].directory}: ${warning}`)
-    }
+    if (named !== undefined && 'sequencesMax' in named) return named
+    await retryMisses(() => assertReached(listings, moment.time, repository.where))
+    for (const [index, listing] of listings.entries())
+      await retryMisses(() => assertNotAhead(listing, moment.time, repository.at(set.members[index].directory).where))
     return named
   }
   let resolved = moment

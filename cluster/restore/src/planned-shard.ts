@@ -7,6 +7,7 @@ import {
   holds,
   isBeingRestored,
   type Moment,
+  type RestoreOptions,
   type RestorePlan,
   type RestoreReport,
   readLog,
@@ -34,6 +35,8 @@ export interface RestoreMachine {
   readonly randomUint32: RandomUint32
   /** Deletes a directory with its contents, if it exists. */
   readonly remove: (path: string) => Promise<void>
+  /** The cold tier of the restored stores, if they have one. */
+  readonly coldTier?: RestoreOptions['coldTier']
 }
 
 export class PlannedShard {

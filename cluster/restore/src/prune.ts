@@ -1,6 +1,13 @@
 /** Removes the backups of a set that no point within the retention period needs. */
 
-import { type PruneOptions, type PruneReport, pruneBackups, removeSuperseded, retryMisses } from '@orbitkv/backup'
+import {
+  newestReadable,
+  type PruneOptions,
+  type PruneReport,
+  pruneBackups,
+  removeSuperseded,
+  retryMisses,
+} from '@orbitkv/backup'
 import { hasCode } from '@orbitkv/base'
 import { serviceShardMin } from '@orbitkv/routing'
 import type { BackupSet } from './catalog.ts'
@@ -12,14 +19,33 @@ import { PlannedShard } from './planned-shard.ts'
 import { slotMapOf } from './slots.ts'
 import type { BackupTarget } from './target.ts'
 
+export type SetPruneOptions = Pick<PruneOptions, 'clock' | 'keepMs' | 'keepFrom' | 'chainsMin' | 'signal'>
+
+/** The retention period ends at the newest backup, so that a clock that is ahead, or backups that have stopped, expire nothing. */
+export async function keepFromIn(
+  target: BackupTarget,
+  set: BackupSet,
+  { clock, keepMs }: SetPruneOptions,
+): Promise<number> {
+  return Math.min(clock.now(), await newestTimeIn(target, set)) - keepMs
+}
+
+/** When the set's newest backup ended, or 0 if it has none. */
+export async function newestTimeIn(target: BackupTarget, { members }: BackupSet): Promise<number> {
+  let time = 0
+  for (const { directory, storeId } of members)
+    time = Math.max(time, (await newestReadable(target.at(directory), storeId))?.finishedAt ?? 0)
+  return time
+}
+
 /** Resolves to a report for each store that remains. */
 export async function pruneSet(
   repository: BackupTarget,
   set: BackupSet,
-  options: Pick<PruneOptions, 'clock' | 'keepMs' | 'signal'>,
+  options: SetPruneOptions,
 ): Promise<Required<PruneReport>[]> {
   const reports: Required<PruneReport>[] = []
-  const needed = await neededFrom(repository, set, options.clock.now() - options.keepMs)
+  const needed = await neededFrom(repository, set, options.keepFrom ?? options.clock.now() - options.keepMs)
   for (const [directory, members] of Map.groupBy(set.members, (member) => member.directory)) {
     const vault = repository.at(directory)
     const keepFrom = needed[directory]

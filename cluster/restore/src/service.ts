@@ -15,16 +15,18 @@ import {
   type Chain,
   cyclesPerCheck,
   type Manifest,
+  type OwnerRecord,
   removeSuperseded,
   type ScheduleEvent,
   type SetMember,
 } from '@orbitkv/backup'
-import { hour, messageOf, minute, OrbitError } from '@orbitkv/base'
+import { hour, messageOf, minute, OrbitError, total } from '@orbitkv/base'
 import type { FilesHold } from '@orbitkv/engine'
 import { type Router, serviceShardMin } from '@orbitkv/routing'
 import type { Disk, Log, LogLevel, Timer } from '@orbitkv/runtime'
 import { type BackedUp, backupServiceName, type Service, type Shard } from '@orbitkv/shard'
 import { findBrokenPath } from './evidence.ts'
+import { prunePredecessors } from './predecessors.ts'
 import { keepFromOf } from './retention.ts'
 import { ShardArchive } from './shard-archive.ts'
 import { holdShard } from './shard-state.ts'
@@ -65,6 +67,8 @@ export interface BackupServiceOptions {
    * Resolves to undefined for an unsharded store, which needs none.
    */
   readonly member: (storeId: string) => Promise<SetMember | undefined>
+  /** Called before a write to the target. It rejects unless the shard's set owns the target. */
+  readonly claim?: () => Promise<OwnerRecord>
 }
 
 const pollMs = 1000
@@ -96,6 +100,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
       clock: shard.clock,
       config: options.config,
       isStandalone: shard.epoch === 0,
+      claim: options.claim,
       tell: (event) => this.#onEvent(event),
       onWaiting: (isWaiting) => this.#onWaiting(isWaiting),
       onArchived: ArchiveProgress.of(shard).advance,
@@ -153,6 +158,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     try {
       // The target may not list this cycle's log yet.
       const { revision, time } = ArchiveProgress.of(this.shard)
+      await this.#options.claim?.()
       await archive.catchUp(signal)
       if (cycle % cyclesPerCheck === 0 && time > 0) await this.#checkPath(archive, revision)
     } catch (error) {
@@ -198,9 +204,10 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
   }
 
   async #keepFrom(): Promise<number> {
-    const { target, config } = this.#options
-    if (target === undefined || this.#member === undefined) return this.shard.clock.now() - config.keep
-    return keepFromOf(this.shard, target, this.#member, config.keep)
+    const { target, config, claim } = this.#options
+    const keepMs = (await claim?.())?.keep ?? config.keep
+    if (target === undefined || this.#member === undefined) return this.shard.clock.now() - keepMs
+    return keepFromOf(this.shard, target, this.#member, keepMs)
   }
 
   async #holdFiles(): Promise<FilesHold> {
@@ -215,6 +222,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     try {
       const now = this.shard.clock.now()
       const member = now >= this.#recordDueAt ? await this.#options.member(hold.storeId) : undefined
+      if (member !== undefined) await this.#options.claim?.()
       // Write the member record even after `stop`, because the final log archive at shutdown cannot be restored without
       // it.
       const { signal } = this.#recording
@@ -234,8 +242,6 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     if (event.kind === 'failed') {
       this.failures++
       logger.log('warn', `a backup of shard ${this.shard.id} failed and will be retried`, event.error)
-    } else if (event.kind === 'rival') {
-      logger.log('warn', `another server writes the backups of shard ${this.shard.id}`, event.error)
     } else if (event.kind === 'pruned') {
       const { backupsRemoved: backups, piecesRemoved: objects, backupsRetained, piecesRetained = 0 } = event
       if (backups + objects > 0) logger.tell('info', 'old backups removed', { backups, objects, ...where })
@@ -251,6 +257,21 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
       // Archives are written every minute, so log them only at debug level.
       logger.tell(kind === 'archive' ? 'debug' : 'info', 'backed up', because === '' ? fields : { ...fields, because })
       if (kind === 'full') void this.#pruneFormerLeaders()
+      if (kind === 'full' && this.shard.id === 0) void this.#prunePredecessors()
+    }
+  }
+
+  async #prunePredecessors(): Promise<void> {
+    const { target, claim, config, logger } = this.#options
+    if (target === undefined || claim === undefined) return
+    try {
+      const record = await claim()
+      const options = { clock: this.shard.clock, keepMs: record.keep ?? config.keep, signal: this.#recording.signal }
+      const backups = total(await prunePredecessors(target, record, options), 'backupsRemoved')
+      if (backups > 0) logger.tell('info', 'old backups of former owners removed', { backups })
+    } catch (error) {
+      if (!this.#recording.signal.aborted)
+        logger.tell('warn', 'cannot remove the backups of former owners', { reason: messageOf(error) })
     }
   }
 

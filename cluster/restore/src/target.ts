@@ -1,6 +1,6 @@
 /** A backup target: its top level, and a directory for each shard. */
 
-import { BackupRepository, type BackupRepositoryOptions } from '@orbitkv/backup'
+import { BackupRepository, type BackupRepositoryOptions, Ownership } from '@orbitkv/backup'
 import { FolderObjects, type ObjectStore, ThreadedFolder } from '@orbitkv/objects'
 import type { Disk } from '@orbitkv/runtime'
 
@@ -11,6 +11,7 @@ export interface BackupTargetOptions extends Omit<BackupRepositoryOptions, 'obje
 
 export class BackupTarget {
   readonly top: BackupRepository
+  readonly ownership: Ownership
   /** Why this node's backups may not be restorable, in words. */
   problem: string | undefined
   readonly #target: string
@@ -21,6 +22,7 @@ export class BackupTarget {
     this.#target = target
     this.#options = options
     this.top = new BackupRepository({ ...options, objects })
+    this.ownership = new Ownership(this.top, options.clock, (directory) => this.at(directory))
   }
 
   get where(): string {

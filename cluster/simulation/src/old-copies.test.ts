@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { seedsFor } from '@orbitkv/base'
-import { clusterStatus, confirmGoneBack, goneBackText, requestSplit, verifyShard } from '@orbitkv/cluster'
+import { clusterStatus, recoverCluster, requestSplit, verifyShard } from '@orbitkv/cluster'
 import type { SimulatedCluster } from './cluster.ts'
 import { oldCopyRun, snapshotDisk, unnoticedMsMax } from './old-copies.ts'
 import { present, put, scenario, scenarios } from './scenario-suite.ts'
@@ -37,6 +37,15 @@ async function putAllBack(cluster: SimulatedCluster, snapshots: readonly (() => 
   cluster.checksInvariants = false
   for (const putBack of snapshots) putBack()
   cluster.heal()
+  await cluster.clock.sleep(8000)
+  await cluster.admin.metadata.refresh()
+  assert.equal(cluster.leaderOf(0), undefined, 'the old copies do not serve')
+  assert.equal((await clusterStatus(cluster.admin)).health, 'unavailable')
+  assert.ok(cluster.trace.some((line) => line.includes('wait for orbit cluster recover')))
+  await assert.rejects(recoverCluster(cluster.admin, { peers: [], acceptDataLoss: false }), {
+    code: 'cluster.majority_lost',
+  })
+  await recoverCluster(cluster.admin, { peers: [], acceptDataLoss: true })
   await cluster.verify()
 }
 
@@ -107,7 +116,7 @@ simulate(
 
 for (const nodes of [1, 3]) {
   simulate(
-    `all of ${nodes} nodes are put back together, and need no operator`,
+    `all of ${nodes} nodes are put back together, and wait until an operator accepts the loss`,
     async (cluster, leader) => {
       await put(leader, keys)
       const snapshots = cluster.machines.map(snapshotDisk)
@@ -122,11 +131,6 @@ for (const nodes of [1, 3]) {
         assert.ok(revisionOf(cluster) > issued, 'no revision is issued twice')
         await metadata.refresh()
         assert.deepEqual(metadata.get('shards', 0)!.members, members, 'no replica is sent again')
-        assert.match(goneBackText(cluster.admin)!, /no transaction is half applied/)
-        const { health, shards } = await clusterStatus(cluster.admin)
-        assert.deepEqual([health, /went back to an old copy/.test(shards[0].problem!)], ['healthy', true])
-        assert.deepEqual(await confirmGoneBack(cluster.admin), [0])
-        assert.equal(goneBackText(cluster.admin), undefined)
       }
     },
     { nodes },
@@ -143,8 +147,6 @@ for (const nodes of [1, 3, 4]) {
       await split(cluster, 1, 8192)
       await putAllBack(cluster, snapshots)
       assert.deepEqual(await present(leader, keys), keys)
-      assert.match(goneBackText(cluster.admin)!, /may be half applied/)
-      assert.deepEqual(await confirmGoneBack(cluster.admin), [0, 1, 2])
     },
     { nodes },
   )

@@ -110,9 +110,10 @@ backup:
 # Creates the cluster from a backup. It is ignored once the cluster exists.
 restore:
   from: ""
-  # As --at and --store of `orbit restore`.
+  # As --at, --store and --take-over of `orbit restore`.
   at: ""
   store: ""
+  takeOver: false
 
 monitoring:
   # These two need the Prometheus Operator.

@@ -310,10 +310,6 @@ test('too little space, no backup, an unknown store and several stores each have
   const { disk, clock } = fixture
   await backUp(other, { vault, disk, clock, kind: 'incremental' })
   await other.close()
-  assert.notEqual((await restoreTo(fixture, '/heir')).sourceId, storeId, 'the restored store has replaced its source')
-  await assert.rejects(restoreTo(fixture, '/more', { revision: 1 }), { code: 'backup.which_store' })
-  await fixture.write()
-  await fixture.backUp('incremental')
   await assert.rejects(restoreTo(fixture, '/more'), (error: Error) => {
     return hasCode(error, 'backup.which_store') && error.message.includes(storeId)
   })

@@ -11,12 +11,14 @@
  * kind.
  */
 
-import { hasCode, OrbitError, second } from '@orbitkv/base'
+import { day, hasCode, OrbitError, second } from '@orbitkv/base'
 import type { HeldColdObject, HeldFile, TieredHold } from '@orbitkv/engine'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock, Disk } from '@orbitkv/runtime'
 import { UpkeepJob } from '@orbitkv/runtime'
+import { assertNotBehind, hasLeft } from './behind.ts'
 import { Chain, type Continuation, continuation, logEndOf } from './chain.ts'
+import { copyColdObjects } from './cold.ts'
 import { copyRanges, type FileRange } from './copy.ts'
 import { findDivergence, findLag, joinLags, withFirstChain } from './divergence.ts'
 import { backupErrors } from './errors.ts'
@@ -36,7 +38,9 @@ import {
 import { PieceIndex } from './pieces.ts'
 import { CopyRate } from './rate.ts'
 import type { BackupRepository } from './repository.ts'
-import { Writer } from './writer.ts'
+
+/** It is less than a week, so that a nightly job takes its full backup on the same day of each week. */
+const chainMsMax = 6.5 * day
 
 type BackupHold = TieredHold & Pick<Manifest, 'shardState'>
 
@@ -50,7 +54,8 @@ export interface BackupOptions {
   /** The disk of the store. */
   readonly disk: Disk
   readonly clock: Clock
-  readonly kind: BackupKind
+  /** Without it, the backup is incremental until its chain is a week old, since pruning deletes only whole chains. */
+  readonly kind: BackupKind | undefined
   /** The options in the store's record of settings. */
   readonly settings?: Manifest['settings']
   /** Limits the copy rate. 0 or absent means no limit. */
@@ -67,9 +72,11 @@ export interface BackupOptions {
   readonly exclusive?: <Result>(run: () => Promise<Result>) => Promise<Result>
   /** The chain from the previous backup's report, which saves reading it again. */
   readonly chain?: Chain | undefined
-  /** The writer of the earlier backups of a schedule. Default: a new one. */
-  readonly writer?: Writer
-  /** Whether to ask the target if another writer has gone on from `chain`. */
+  /** Called before the first write. It rejects if the store may not write to the target. */
+  readonly claim?: ((storeId: string) => Promise<unknown>) | undefined
+  /** Whether a cluster decides which of its replicas is current. Any other store is refused if it is behind its backups. */
+  readonly isReplica?: boolean | undefined
+  /** Whether to ask the target if a copy of the store has gone on from `chain`. */
   readonly watchesTarget?: boolean | undefined
   /**
    * Whether a `BackupSchedule` makes this backup. The cold-tier objects that a scheduled backup refers to are released
@@ -93,7 +100,6 @@ export interface BackupReport {
 export async function backUp(source: BackupSource, options: BackupOptions): Promise<BackupReport> {
   const hold = await source.holdFiles()
   try {
-    if (options.isScheduled !== true) await hold.cold?.keep()
     return await new Backup(hold, options).run()
   } catch (error) {
     if (hasCode(error, 'objects.stopped')) throw backupErrors.stopped({}, error)
@@ -107,8 +113,6 @@ class Backup {
   readonly #hold: BackupHold
   readonly #options: BackupOptions
   readonly #startedAt: number
-  readonly #writer: Writer
-  #parent: number | undefined
   /** The requested kind, or `full` if an object of the existing chain turns out to be lost. */
   #kind: BackupKind
   #divergence: Divergence | undefined
@@ -118,33 +122,36 @@ class Backup {
   constructor(hold: BackupHold, options: BackupOptions) {
     this.#hold = hold
     this.#options = options
-    this.#kind = options.kind
-    this.#writer = options.writer ?? new Writer(options.vault.randomUint32)
+    this.#kind = options.kind ?? 'incremental'
     // Cold objects are released once their marker is older than every scheduled backup, and the clock may have jumped since.
     const markedAt = options.isScheduled ? hold.cold?.markedAt : undefined
     this.#startedAt = Math.min(options.clock.now(), markedAt ?? Number.POSITIVE_INFINITY)
   }
 
   async run(): Promise<BackupReport> {
-    const { vault, disk, kind } = this.#options
+    const { vault, disk, kind = 'incremental' } = this.#options
     const { storeId } = this.#hold
     const { chain: given, watchesTarget, signal } = this.#options
     const isCurrent = given?.storeId === storeId && !(watchesTarget && (await given.isOvertaken(vault, signal)))
     const chain = isCurrent ? given : await Chain.read(vault, storeId)
     const { newest } = chain
+    if (!this.#options.isReplica && chain.sequence > 0) await assertNotBehind(vault, disk, this.#hold, newest)
     if (newest === undefined) {
+      await this.#begin()
       const because = chain.sequence === 0 ? 'there is no earlier backup' : 'the last backup is incomplete'
       return this.#make(chain, 'full', 'gap', kind === 'full' ? '' : because)
     }
     const found = continuation(disk, chain, this.#hold)
-    const store = { revision: this.#hold.revision, hasDiverged: found === 'diverged' }
-    this.#parent = this.#writer.resumeAfter(chain, store, vault.where)
-    const how = this.#parent === undefined ? found : 'diverged'
-    if (how !== 'diverged') this.#writer.note(newest)
+    // The files of an adopted copy are not those of its chain, even if its log has moved beyond that chain's end.
+    const how = found === 'gap' && !this.#options.isReplica && hasLeft(this.#hold, newest) ? 'diverged' : found
     if (how === 'diverged') this.#divergence = await findDivergence(disk, this.#hold, chain.manifests, this.#startedAt)
     else this.#lag = await findLag(disk, this.#hold, newest)
+    // An adopted copy applies from its adoption, whatever it wrote before.
+    if (this.#divergence !== undefined && !this.#options.isReplica && hasLeft(this.#hold, newest))
+      this.#divergence = { ...this.#divergence, time: this.#hold.histories!.at(-1)!.time }
     const isIdle = kind === 'archive' && how === 'follows' && !this.#hasNewLog(newest)
     if (isIdle) return { manifest: undefined, because: '', chain }
+    await this.#begin()
     // The target may have been emptied since the chain was read. What is added to it then could never be restored.
     const lostStart = chain === given ? await chain.findLostStart(vault) : undefined
     if (lostStart !== undefined) {
@@ -152,18 +159,18 @@ class Backup {
       return this.#make(chain, 'full', 'gap', kind === 'full' ? '' : `${lostStart} is missing or damaged`)
     }
     const lost = kind === 'incremental' ? await chain.findLoss(vault) : undefined
-    if (kind === 'full' || lost !== undefined) {
+    const isOld = this.#options.kind === undefined && this.#startedAt - chain.newestFull!.startedAt > chainMsMax
+    if (kind === 'full' || lost !== undefined || isOld) {
       this.#kind = 'full'
       // Archive the old chain's log up to the start of the new one, so that every point in between stays restorable.
       if (how === 'follows' && this.#hasNewLog(newest)) {
         await this.#exclusive(() => this.#make(chain, 'archive', how, ''))
       }
-      return this.#make(chain, 'full', how, lost === undefined ? '' : `${lost} is missing or damaged`)
+      const ofAge = isOld ? 'the last full backup is a week old' : ''
+      return this.#make(chain, 'full', how, lost === undefined ? ofAge : `${lost} is missing or damaged`)
     }
-    if (this.#parent !== undefined)
-      return this.#make(chain, 'full', 'gap', 'a copy of the store has written to the target')
     if (newest.rewriteId !== this.#hold.rewriteId)
-      return this.#make(chain, 'full', 'gap', 'the store was repaired, converted or put back since the last backup')
+      return this.#make(chain, 'full', 'gap', 'the store was repaired or converted since the last backup')
     if (how === 'diverged')
       return this.#make(chain, 'full', 'gap', 'the log of the store has diverged from the last backup')
     if (kind === 'incremental') return this.#make(chain, 'incremental', how, '')
@@ -171,6 +178,11 @@ class Backup {
       return this.#make(chain, 'incremental', how, 'compaction removed log that had not been archived')
     }
     return this.#make(chain, 'archive', how, '')
+  }
+
+  async #begin(): Promise<void> {
+    await this.#options.claim?.(this.#hold.storeId)
+    if (this.#options.isScheduled !== true) await this.#hold.cold?.keep()
   }
 
   #hasNewLog(before: Manifest): boolean {
@@ -187,6 +199,7 @@ class Backup {
     const isLast = kind !== 'archive' || this.#kind !== 'full'
     if (isLast) await this.#release(this.#hold.files.filter((file) => !missing.some((range) => range.file === file)))
     const copied = await this.#copy(missing, sequence, kind === 'archive', isLast)
+    if (kind !== 'archive') await copyColdObjects(this.#hold, this.#coldObjects ?? [], this.#options)
     const end = (): Promise<BackupReport> => this.#end(chain, kind, how, because, sequence, copied)
     return kind === 'archive' ? end() : this.#exclusive(end)
   }
@@ -238,7 +251,6 @@ class Backup {
     const manifest = withFirstChain({ ...described, ...chain.orderOf(described) }, chain.manifests)
     await vault.writeManifest(manifest, signal)
     chain.add(manifest)
-    this.#writer.note(manifest)
     // Delete the manifests of the replaced archives, whose pieces the new manifest now lists. Delete the newest first,
     // so that a crash leaves an unbroken chain. They are redundant, so Object Lock may hide them before their time.
     for (const archive of replaced.toReversed()) {
@@ -309,7 +321,9 @@ class Backup {
     const { settings = {} } = this.#options
     const isArchive = kind === 'archive'
     const listed = kind === 'full' ? new Set() : chain.coldObjectIds
-    const coldObjects = this.#coldObjects?.filter(({ id }) => !listed.has(id))
+    const coldObjects = this.#coldObjects
+      ?.filter(({ id }) => !listed.has(id))
+      .map((one) => ({ ...one, isCopied: true as const }))
     const touched = new Set(pieces.map(({ number }) => number))
     const files = isArchive
       ? hold.files.filter(({ kind, number }) => kind === 'log' && touched.has(number))
@@ -321,8 +335,6 @@ class Backup {
       sequence,
       kind,
       chain: kind === 'full' ? sequence : (chain.newestFull?.sequence ?? sequence),
-      writer: this.#writer.id,
-      ...(this.#parent !== undefined && { parent: this.#parent }),
       follows: how === 'follows',
       ...(this.#divergence && { divergence: this.#divergence }),
       ...(lag && { lag }),

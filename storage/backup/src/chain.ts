@@ -7,6 +7,7 @@ import { batchHeader, batchHeaderBytes } from '@orbitkv/log'
 import { type Disk, readOrZeros, withFile } from '@orbitkv/runtime'
 import {
   type BackupKind,
+  damageMarkOf,
   fileId,
   fileName,
   isComplete,
@@ -149,8 +150,11 @@ export class Chain {
     return new PieceIndex(this.manifests.flatMap(({ pieces }) => pieces))
   }
 
+  /** The cold objects that it lists as copied. */
   get coldObjectIds(): Set<string> {
-    return new Set(this.manifests.flatMap(({ coldObjects = [] }) => coldObjects.map(({ id }) => id)))
+    return new Set(
+      this.manifests.flatMap(({ coldObjects = [] }) => coldObjects.flatMap(({ id, isCopied }) => (isCopied ? id : []))),
+    )
   }
 
   add(manifest: Manifest): void {
@@ -160,7 +164,7 @@ export class Chain {
   }
 }
 
-/** Resolves to the key of one of these pieces that the target lacks, if there is one. */
+/** Resolves to the key of one of these pieces that the target lacks or has marked as damaged, if there is one. */
 export async function findLostPiece(
   repository: BackupRepository,
   storeId: string,
@@ -168,9 +172,13 @@ export async function findLostPiece(
 ): Promise<string | undefined> {
   if (pieces.length === 0) return undefined
   const unseen = new Set(pieces.map((piece) => repository.pieceKey(storeId, piece)))
+  const marks = new Map(Array.from(unseen, (key) => [damageMarkOf(key), key]))
   const sequences = pieces.map(({ sequence }) => sequence).sort((a, b) => a - b)
   for (const prefix of rangePrefixes(storeId, sequences[0], sequences[sequences.length - 1])) {
-    for await (const key of repository.objects.list(prefix)) unseen.delete(key)
+    for await (const key of repository.objects.list(prefix)) {
+      if (marks.has(key)) return marks.get(key)
+      unseen.delete(key)
+    }
   }
   return repository.findAbsent(unseen)
 }

@@ -15,6 +15,9 @@ import { retryMisses } from './miss.ts'
 import type { Moment } from './plan.ts'
 import { pickStore, restore } from './restore.ts'
 
+/** An old copy's backup is refused, but targets of release 0.10.0 have such backups, and a repair leaves the same. */
+const unchecked = { isReplica: true }
+
 /** Two fixtures with the same seed make the same store, so one that has written less is an old copy of the other. */
 async function storeWith(writes: number, target?: Fixture): Promise<Fixture> {
   const fixture = new Fixture({ random: new Random(1) })
@@ -45,7 +48,7 @@ for (const isRecorded of [true, false]) {
       copy.clock.advance(hour / 2)
       const putBackAt = copy.clock.now()
       await copy.writes(writes)
-      const manifest = (await copy.backUp('incremental')).manifest!
+      const manifest = (await copy.backUp('incremental', unchecked)).manifest!
       assert.deepEqual(manifest.divergence, {
         sharedUntil: copy.history[30].time,
         time: copy.history[31]?.time ?? putBackAt,
@@ -54,7 +57,7 @@ for (const isRecorded of [true, false]) {
       const before = [original.history[10].time, original.history[60].time, finishedAt]
       if (isRecorded || writes === 0) before.push(putBackAt - 1)
       for (const time of before) assertSameState(await restoredAt(copy, time), original.stateAtTime(time), `at ${time}`)
-      for (const time of [putBackAt + 60, putBackAt + hour])
+      for (const time of new Set([Math.min(putBackAt + 60, manifest.finishedAt), manifest.finishedAt]))
         assertSameState(await restoredAt(copy, time), copy.stateAtTime(time), `at ${time}`)
     })
   }
@@ -71,7 +74,7 @@ for (const isRecorded of [true, false]) {
       await copy.write()
       await copy.store.compact()
       if (count === chainCount) await copy.writes(60)
-      const manifest = (await copy.backUp('full')).manifest!
+      const manifest = (await copy.backUp('full', unchecked)).manifest!
       if (!isRecorded) await replaceManifest(copy, { ...manifest, firstChain: undefined })
     }
     assertSameState(await restoredAt(copy, 0, { revision: 80 }), original.newest.state, 'the abandoned backup')
@@ -97,7 +100,7 @@ test('the warning reaches behind seven newer histories, however many chains each
   for (let count = 1; count <= 7; count++) {
     const copy = await storeWith(80 - 10 * count, original)
     copy.clock.advance(count * hour)
-    for (let chain = 0; chain < 3; chain++) await copy.backUp('full')
+    for (let chain = 0; chain < 3; chain++) await copy.backUp('full', unchecked)
   }
   const { vault, clock } = original
   const warnings: string[] = []

@@ -1,7 +1,7 @@
 /**
  * Finds where a store's history leaves that of its backups. Spec: docs/formats/backup-v1.md
  *
- * Example: a store is copied at 1:00 and backed up at 9:00. The copy is put back, takes a write at 11:00 and is backed up at
+ * Example: a store is backed up at 9:00. A repair loses its writes since 1:00. It takes a write at 11:00, and is backed up at
  * 12:00. The two histories share the writes until 1:00, and the new one is live from 11:00.
  *
  * A newer copy that is put back contradicts nothing, and continues the log. Its writes are older than a backup that lacks them,
@@ -70,7 +70,10 @@ async function firstTimeAfter(disk: Disk, { files, contents, time }: FilesHold, 
  */
 export function divergenceOf(full: Manifest, earlier: readonly Manifest[]): Divergence | undefined {
   const previous = earlier.at(-1)
-  if (previous === undefined || historyOf(full.histories ?? []) > historyOf(previous.histories ?? [])) return undefined
+  if (previous === undefined) return undefined
+  const { histories = [] } = full
+  if (historyOf(histories) > historyOf(previous.histories ?? []) && histories.at(-1)!.cause === 'recovery')
+    return undefined
   if (full.divergence !== undefined) return full.divergence
   if (full.follows || (full.contents?.base.position ?? 0) > previous.end.position) return undefined
   return boundedBy(full.end.time, lastSeenLive(earlier), full.startedAt)

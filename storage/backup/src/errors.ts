@@ -32,20 +32,40 @@ export const backupErrors = defineErrors('backup', {
     text: '{where} has backups of several stores ({stores}); choose one with --store ID or storeId',
   },
   not_covered: { retry: 'no', text: '{asked} cannot be restored from {where}, which has {ranges}' },
+  not_reached: {
+    retry: 'no',
+    text: 'the backups in {where} end at {end}, before {asked}; restore that time, or leave out --at for the newest state',
+  },
+  time_ahead: {
+    retry: 'no',
+    text: "the store's time was {seconds} s ahead of the clock, so {asked} would lack writes of backup {sequence} in {where}, which had finished by then; restore that backup with --at {time}",
+  },
   not_empty: { retry: 'no', text: '{path} holds {found}; restore to a new or empty directory' },
   no_room: { retry: 'later', text: 'the restore needs {needBytes} bytes, but {path} has {freeBytes} free' },
   conflict: {
     retry: 'now',
     text: 'a concurrent backup of this store to {where} finished first, as number {sequence}; nothing was changed',
   },
-  other_writer: {
+  not_owner: {
     retry: 'no',
-    text: 'a copy of this store has written backup {sequence} to {where}, and the two conflict; {outcome}; stop the copy, or give it a target of its own',
+    text: '{where} belongs to store {owner}, and this is store {store}; give this store a target of its own or, if it replaces that one, run `orbit backup adopt --to TARGET --store {store}`, which `orbit restore --take-over` does by itself',
+  },
+  other_key: {
+    retry: 'no',
+    text: 'the backups in {where} have {recorded}, but {given} was given; supply the key of that target, or use a new target',
+  },
+  behind: {
+    retry: 'no',
+    text: 'this store is an old copy: it lacks writes of backup {sequence} in {where}, which was made at {time} and reaches revision {revision}; get them with `orbit restore --take-over`, give them up with `orbit backup adopt --data DIRECTORY --to TARGET`, or give the copy a target of its own',
   },
   stopped: { retry: 'later', text: 'the backup was stopped; the next one reuses what it copied' },
   source_damaged: {
     retry: 'no',
     text: '{file} is damaged at byte {offset}: {problem}; earlier backups are intact: run `orbit verify`, then restore or repair',
+  },
+  cold_unread: {
+    retry: 'later',
+    text: 'the backup needs {object} from the cold tier, but cannot read it ({reason}); give it the [data_tiering] settings of the store, or run `orbit tier repair` if the object is lost',
   },
   source_short: { retry: 'no', text: '{file} is truncated at byte {offset} of {bytes}; run `orbit verify`' },
   shard_missing: { retry: 'no', text: '{where} has no backup of shard {shard}, so the restore would lack keys' },

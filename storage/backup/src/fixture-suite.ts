@@ -7,7 +7,7 @@ import { FolderObjects } from '@orbitkv/objects'
 import type { Timer } from '@orbitkv/runtime'
 import { eitherDisk, SimulatedClock, type SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { EngineStore, type Store, storeConfig } from '@orbitkv/store'
-import { type BackupReport, backUp } from './backup.ts'
+import { type BackupOptions, type BackupReport, backUp } from './backup.ts'
 import type { BackupKind } from './manifest.ts'
 import { BackupRepository } from './repository.ts'
 
@@ -135,7 +135,7 @@ export class Fixture {
     for (let i = 0; i < count; i++) await this.write()
   }
 
-  backUp(kind: BackupKind, more: { signal?: AbortSignal } = {}): Promise<BackupReport> {
+  backUp(kind: BackupKind, more: Partial<BackupOptions> = {}): Promise<BackupReport> {
     const { vault, disk, clock } = this
     return backUp(this.store, { vault, disk, clock, kind, ...more })
   }

@@ -2,7 +2,7 @@
  * The golden backups in fixtures/backup-v1: a full, an incremental and an archive backup, plain and encrypted. They must
  * verify, and restore every point. `ORBIT_WRITE_GOLDEN=1` writes them, once per format version, and
  * `ORBIT_WRITE_GOLDEN=parts` writes fixtures/backup-log-v1, `ORBIT_WRITE_GOLDEN=diverged` the backups of an old copy, and
- * `ORBIT_WRITE_GOLDEN=lag` those of a newer one. `ORBIT_WRITE_GOLDEN=writers` writes those of two writers.
+ * `ORBIT_WRITE_GOLDEN=lag` those of a newer one. `ORBIT_WRITE_GOLDEN=owner` writes fixtures/backup-owner-v1.
  */
 
 import assert from 'node:assert/strict'
@@ -11,12 +11,11 @@ import { test } from 'node:test'
 import { Random } from '@orbitkv/base'
 import { openLogEngine } from '@orbitkv/engine-log'
 import type { SimulatedDisk } from '@orbitkv/runtime/simulated'
-import { backUp } from './backup.ts'
 import { assertSameState, Fixture, stateOf } from './fixture-suite.ts'
 import { writePart } from './log-parts.ts'
+import { Ownership } from './owner.ts'
 import { pickStore, restore } from './restore.ts'
 import { verifyBackups } from './verify.ts'
-import { Writer } from './writer.ts'
 
 const goldenDirectory = new URL('../../../fixtures/backup-v1/', import.meta.url)
 const states = new URL('states.json', goldenDirectory)
@@ -140,42 +139,40 @@ async function writeChains(): Promise<void> {
 }
 
 const writersDirectory = new URL('../backup-v1-writers/', goldenDirectory)
-if (process.env.ORBIT_WRITE_GOLDEN === 'writers') await writeWriters()
 
-test('backups record their writers and their order, and each restores at its listed time', async () => {
+test('each backup of two writers, as release 0.10.0 made them, restores at its listed time', async () => {
   const { vault, targetDisk, disk, clock, random } = new Fixture({ random: new Random(1) })
   load(targetDisk, new URL('plain/', writersDirectory), '/target')
   const manifests = await vault.manifests(await pickStore(vault, undefined))
   const found: unknown[] = []
-  for (const { writer, parent, chainNumber, orderedFrom, finishedAt: time } of manifests) {
+  for (const { parent, chainNumber, orderedFrom, finishedAt: time } of manifests) {
     const options = { vault, disk, clock, randomUint32: () => random.uint32() }
     const { revision } = await restore({ ...options, path: `/restored-${time}`, moment: { time } })
-    found.push([writer === manifests[0].writer, parent, chainNumber, orderedFrom, revision])
+    found.push([parent, chainNumber, orderedFrom, revision])
   }
   assert.deepEqual(found, [
-    [true, undefined, 1, undefined, 3],
-    [false, undefined, 2, undefined, 1],
-    [true, 1, 3, 20_000, 4],
+    [undefined, 1, undefined, 3],
+    [undefined, 2, undefined, 1],
+    [1, 3, 20_000, 4],
   ])
 })
 
-/** A copy whose clock is ahead backs up between two backups of the store. */
-async function writeWriters(): Promise<void> {
-  const [fixture, copy] = [new Fixture({ random: new Random(2) }), new Fixture({ random: new Random(2) })]
-  for (const one of [fixture, copy]) await one.open().then(() => one.write())
-  const { vault, disk, clock, store } = fixture
-  const options = { vault, disk, clock, kind: 'incremental', writer: new Writer(vault.randomUint32) } as const
-  await fixture.writes(2)
-  await backUp(store, options)
-  copy.clock.advance(60_000)
-  await backUp(copy.store, { vault, disk: copy.disk, clock: copy.clock, kind: 'incremental' })
-  clock.advance(1000)
-  await fixture.write()
-  await backUp(store, options)
-  await copy.store.close()
-  await fixture.store.close()
-  save(fixture.targetDisk, '/target', new URL('plain/', writersDirectory))
-}
+const ownerDirectory = new URL('../backup-owner-v1/', goldenDirectory)
+
+test('the records of two owners name the second, its key, its policy and its predecessor', async () => {
+  const { vault, targetDisk, clock } = new Fixture({ random: new Random(1), key })
+  const [first, second] = ['a'.repeat(32), 'b'.repeat(32)]
+  const ownership = new Ownership(vault, clock)
+  const policy = { keep: 2_592_000_000, fullEvery: 86_400_000 }
+  const time = clock.now()
+  if (process.env.ORBIT_WRITE_GOLDEN === 'owner') {
+    await ownership.claim(first, policy)
+    await ownership.transfer(second, first)
+    save(targetDisk, '/target', ownerDirectory)
+  } else load(targetDisk, ownerDirectory, '/target')
+  const record = { format: 1, number: 2, owner: second, key: 'f6f9ee2c', predecessors: [first], time, ...policy }
+  assert.deepEqual(await ownership.read(), record)
+})
 
 async function writeLag(): Promise<void> {
   const [old, newer] = [2, 2].map((seed) => new Fixture({ random: new Random(seed) }))
@@ -204,7 +201,7 @@ async function writeDiverged(): Promise<void> {
   await copy.writes(3)
   copy.clock.advance(60_000)
   await copy.writes(2)
-  await copy.backUp('incremental')
+  await copy.backUp('incremental', { isReplica: true })
   await Promise.all([original.store.close(), copy.store.close()])
   save(original.targetDisk, '/target', new URL('plain/', divergedDirectory))
   const live = [...original.history.slice(1), ...copy.history.slice(-2)]

@@ -10,7 +10,7 @@ import { backupErrors } from './errors.ts'
 import type { StoreListing } from './listing.ts'
 import { type Divergence, isComplete, type Lag, type Manifest, sequenceOf } from './manifest.ts'
 import { retryMisses } from './miss.ts'
-import { holds, type Moment, planRestore } from './plan.ts'
+import { describeMoment, holds, type Moment, planRestore } from './plan.ts'
 
 /** The last manifest of one history, and the full backup that starts the next. */
 export interface HistoryChange extends Divergence {
@@ -229,18 +229,33 @@ function nearestBackup(listing: StoreListing, first: Manifest): Manifest | undef
   return candidates.filter((one) => isComplete(one) === isComplete(first)).sort((a, b) => distance(a) - distance(b))[0]
 }
 
-/** Says so if a restore to this time leaves out writes of a backup that had finished by then. */
-export function describeAhead(listing: StoreListing, time: number): string[] {
+/** Throws `backup.time_ahead` if a restore to this time would leave out writes of a backup that had finished by then. */
+export function assertNotAhead(listing: StoreListing, time: number, where: string): void {
   const { start = 0, end = -1 } = chainsSince(listing, time).at(-1) ?? {}
   const finished = listing
     .select(listing.keys.slice(start, end + 1))
     .manifests.findLast((one) => one.finishedAt <= time)
-  if (finished === undefined || finished.end.time <= time) return []
-  const seconds = Math.ceil((finished.end.time - finished.finishedAt) / 1000)
-  return [
-    `the store's time was ${seconds} s ahead of the clock, so this state lacks writes of backup ${finished.sequence}, which had finished by then; ` +
-      `to get those, restore the state at ${new Date(finished.finishedAt).toISOString()}`,
-  ]
+  if (finished === undefined || finished.end.time <= time) return
+  const { sequence, finishedAt } = finished
+  const seconds = Math.ceil((finished.end.time - finishedAt) / 1000)
+  const asked = describeMoment({ time })
+  throw backupErrors.time_ahead({ seconds, asked, sequence, where, time: new Date(finishedAt).toISOString() })
+}
+
+/**
+ * Throws `backup.not_reached` for a time after all backups of these stores. An idle shard archives nothing, so the newest of them
+ * stands for the whole set.
+ */
+export function assertReached(listings: readonly StoreListing[], time: number, where: string): void {
+  const newest = listings.map((listing) => listing.newest())
+  const times = newest.flatMap(({ manifests, parts = [] }) => [
+    ...manifests.flatMap(({ finishedAt, end }) => [finishedAt, end.time]),
+    ...parts.map(({ end }) => end.time),
+  ])
+  const end = times.reduce((most, one) => Math.max(most, one), 0)
+  // The plan reports a manifest that cannot be read, or that there is none.
+  if (time <= end || end === 0 || newest.some(({ unreadable }) => unreadable.length > 0)) return
+  throw backupErrors.not_reached({ where, end: new Date(end).toISOString(), asked: new Date(time).toISOString() })
 }
 
 /** The restore point of the backup with this number. Throws `backup.no_such_backup`, or the read error of its manifest. */

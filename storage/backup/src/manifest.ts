@@ -34,6 +34,11 @@ export interface Piece extends Omit<BackedUpFile, 'bytes'> {
   readonly sequence: number
 }
 
+export interface BackedUpColdObject extends HeldColdObject {
+  /** Whether the target has a copy. Release 0.10.0 and earlier made none. */
+  readonly isCopied?: true
+}
+
 /** The end of a backup's log, from which the next backup can tell whether the log has diverged. */
 export interface LogEnd {
   readonly position: number
@@ -80,11 +85,9 @@ export interface Manifest {
   readonly kind: BackupKind
   /** The sequence number of the full backup that starts its chain. */
   readonly chain: number
-  /** The id of the server process or the call that made it. Release 0.9.0 and earlier omit it, and the next three. */
-  readonly writer?: string | undefined
-  /** In a full backup that follows those of another writer: the last manifest of its own, whose history it resumes. */
+  /** Only release 0.10.0 wrote it, in a full backup that follows those of a copy: the last manifest of its own history. */
   readonly parent?: number | undefined
-  /** How many chains the store has started, up to this one. */
+  /** How many chains the store has started, up to this one. Release 0.9.0 and earlier omit it, and the next. */
   readonly chainNumber?: number | undefined
   /** The manifest since which `finishedAt` has not fallen. Absent if it never has. */
   readonly orderedFrom?: number | undefined
@@ -128,7 +131,7 @@ export interface Manifest {
    * The cold-tier objects that this backup's files may point to, except those that earlier manifests of the chain list.
    * Absent if unknown.
    */
-  readonly coldObjects?: readonly HeldColdObject[] | undefined
+  readonly coldObjects?: readonly BackedUpColdObject[] | undefined
   /** Bytes copied by this backup. `bytesTotal` is the size of all the store's files. */
   readonly bytesCopied: number
   readonly bytesTotal: number
@@ -240,9 +243,31 @@ export function pieceKey(storeId: string, piece: Piece, keyId: string | undefine
   return `${sequencePrefix(storeId, sequence)}${name}`
 }
 
+/** The mark is listed with its piece, so a backup needs no further request to find it. */
+export function damageMarkOf(pieceKey: string): string {
+  return `${pieceKey}-damaged`
+}
+
+export function coldPrefix(storeId: string): string {
+  return `${storeId}/cold/`
+}
+
+export function coldKey(storeId: string, object: string): string {
+  return coldPrefix(storeId) + object
+}
+
+export function readMarkPrefix(storeId: string): string {
+  return `${storeId}/read/`
+}
+
+/** The key of the mark which shows that a full backup has been read back. */
+export function readMarkKey(storeId: string, sequence: number): string {
+  return readMarkPrefix(storeId) + digits(sequence)
+}
+
 /** Extracts the encryption key's id from a piece's object key. Returns undefined if the piece is not encrypted. */
 export function keyIdOf(pieceKey: string): string | undefined {
-  return pieceKey.split('-')[5]
+  return pieceKey.replace(/-damaged$/, '').split('-')[5]
 }
 
 /** At most four key prefixes, which cover the pieces that backups `first` to `last` copied and few others. */

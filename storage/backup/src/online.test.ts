@@ -122,7 +122,7 @@ test('an incremental backup reads and writes new ranges only', async () => {
   await fixture.store.close()
 })
 
-test('a store rolled back to before its last backup gets a full backup', async () => {
+test('the backup of a store that was rolled back to before its last backup is refused', async () => {
   const fixture = new Fixture({ random: new Random(5) })
   await fixture.open()
   await fixture.writes(30)
@@ -133,14 +133,10 @@ test('a store rolled back to before its last backup gets a full backup', async (
   await fixture.writes(10)
   await fixture.backUp('full')
   const other = await fixture.openAt('/copy')
-  const behind = await backUp(other, { vault, disk, clock, kind: 'incremental' })
-  assert.equal(behind.manifest?.kind, 'full')
-  assert.match(behind.because, /has diverged/)
+  await assert.rejects(backUp(other, { vault, disk, clock, kind: 'incremental' }), { code: 'backup.behind' })
   for (let i = 0; i < 40; i++) await other.put(`other-${i}`, 'x'.repeat(100))
-  await backUp(other, { vault, disk, clock, kind: 'incremental' })
-  const { manifest, because } = await fixture.backUp('incremental')
-  assert.equal(manifest?.kind, 'full', 'its log differs from the one last copied')
-  assert.match(because, /has diverged/)
+  await assert.rejects(backUp(other, { vault, disk, clock, kind: 'full' }), { code: 'backup.behind' })
+  assert.equal((await fixture.backUp('incremental')).manifest?.kind, 'incremental')
   await other.close()
   await fixture.store.close()
 })

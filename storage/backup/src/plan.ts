@@ -7,11 +7,12 @@
  * manifests end, the log parts of later leaders go on.
  */
 
-import type { HeldColdObject } from '@orbitkv/engine'
 import type { LogBase } from '@orbitkv/log'
+import { coldObjectsOf } from './cold.ts'
 import { backupErrors } from './errors.ts'
 import { historyOf, type LogPart, type PlannedPart, partsAfter } from './log-parts.ts'
 import {
+  type BackedUpColdObject,
   type BackedUpFile,
   type CompleteManifest,
   fileId,
@@ -58,7 +59,7 @@ export interface RestorePlan {
   readonly parts?: readonly PlannedPart[]
   readonly bytes: number
   /** The objects of the cold tier that the files may point to. */
-  readonly coldObjects: readonly HeldColdObject[]
+  readonly coldObjects: readonly BackedUpColdObject[]
   /** The highest revision that any backup of the store has seen. */
   readonly revisionSeen: number
   /** When that revision was written. */
@@ -100,9 +101,9 @@ export function planRestore(
       files,
       parts,
       bytes: files.reduce((sum, { file }) => sum + file.bytes, bytesOf(parts)),
-      coldObjects: manifests
-        .filter(({ chain, sequence }) => chain === base.chain && sequence <= base.sequence)
-        .flatMap(({ coldObjects = [] }) => coldObjects),
+      coldObjects: coldObjectsOf(
+        manifests.filter(({ chain, sequence }) => chain === base.chain && sequence <= base.sequence),
+      ),
       ...seenIn([backups]),
       revise: (known) => planRestore(backups, moment, where, known),
     }

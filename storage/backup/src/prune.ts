@@ -3,15 +3,18 @@
  * along with everything after it. The chains before it stay while a restore would reach less far without them.
  *
  * Invariants: a chain's manifests are deleted before its pieces, newest first, so a crash leaves only complete backups.
- * While a manifest remains, because it is unreadable or the bucket retains it, so does every piece that it may need.
+ * Nothing expires unless a later full backup has been read back (evidence.ts). While a manifest remains, because it is unreadable or the bucket retains it, so does every piece that it may need.
  */
 
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock } from '@orbitkv/runtime'
 import { findLostPiece } from './chain.ts'
+import { pruneColdCopies } from './cold.ts'
+import { hasSoundFull } from './evidence.ts'
 import { StoreListing } from './listing.ts'
 import {
+  damageMarkOf,
   dataPrefix,
   isComplete,
   type Manifest,
@@ -57,9 +60,10 @@ export async function pruneBackups(options: PruneOptions): Promise<PruneReport> 
   const newer = unreadable.find(({ error }) => hasCode(error, 'backup.newer_format'))
   if (newer !== undefined) throw newer.error
   const candidates = inOrderExpired(manifests, keepFrom, clock.now(), options.chainsMin)
-  const oldestWanted = firstKept(manifests, await anchorsOf(vault, candidates, keepFrom))
+  const anchor = firstKept(manifests, await anchorsOf(vault, candidates, keepFrom))
   const all = [...manifests.map(({ sequence }) => sequence), ...unreadable.map(({ key }) => sequenceOf(key)), ...unread]
   all.sort((a, b) => a - b)
+  const oldestWanted = all[0] < anchor && !(await hasSoundFull(vault, manifests, anchor, signal)) ? 0 : anchor
   const isStopped = (): boolean => signal?.aborted === true
   const removed = new Set<number>()
   let oldestKept = 0
@@ -75,7 +79,8 @@ export async function pruneBackups(options: PruneOptions): Promise<PruneReport> 
   const backupsRetained = isStopped() ? 0 : all.filter((one) => one < oldestWanted).length - removed.size
   const keptUnreadable = unreadable.filter(({ key }) => !removed.has(sequenceOf(key)))
   const kept = manifests.filter(({ sequence }) => !removed.has(sequence))
-  const needed = new Set(kept.flatMap(({ pieces }) => pieces.map((piece) => vault.pieceKey(storeId, piece))))
+  const keptKeys = kept.flatMap(({ pieces }) => pieces.map((piece) => vault.pieceKey(storeId, piece)))
+  const needed = new Set([...keptKeys, ...keptKeys.map(damageMarkOf)])
   // Pieces with a higher sequence number may belong to a backup in progress.
   const newest = kept.at(-1)?.sequence ?? 0
   const unreadFrom = kept.findLast(({ sequence }) => sequence < unread[0])?.chain ?? 0
@@ -105,6 +110,11 @@ export async function pruneBackups(options: PruneOptions): Promise<PruneReport> 
       if (await tryDelete(vault.objects, key)) piecesRemoved++
       else piecesRetained++
     }
+    piecesRemoved += await pruneColdCopies(
+      vault,
+      storeId,
+      manifests.filter(({ sequence }) => removed.has(sequence)),
+    )
   }
   const damaged = keptUnreadable.find(({ key }) => sequenceOf(key) >= oldestWanted)
   if (damaged !== undefined) throw damaged.error

@@ -12,6 +12,7 @@ import { Cipher, isEncrypted } from './cipher.ts'
 import { backupErrors } from './errors.ts'
 import { type LogPart, parsePart, partsPrefix } from './log-parts.ts'
 import {
+  coldPrefix,
   dataPrefix,
   formatVersion,
   keyIdOf,
@@ -22,6 +23,7 @@ import {
   type Piece,
   pieceKey,
   problemOf,
+  readMarkPrefix,
   type StoreBackups,
   sequenceOf,
   storeKey,
@@ -70,12 +72,17 @@ export class BackupRepository {
     return this.objects.where
   }
 
+  /** Identifies the encryption key, if there is one. */
+  get keyId(): string | undefined {
+    return this.#cipher?.keyId
+  }
+
   /**
    * Lists the ids of the stores that have backups here. A store whose `stores/ID` marker object is lost is still found
    * through its manifests.
    */
   async stores(): Promise<string[]> {
-    const ids = (await this.#keys(storeKey(''))).map((key) => key.slice(storeKey('').length))
+    const ids = (await this.keys(storeKey(''))).map((key) => key.slice(storeKey('').length))
     for (const folder of await this.#folders()) {
       const isUnlisted = storeIdPattern.test(folder) && !ids.includes(folder)
       if (isUnlisted && (await this.manifestKeys(folder)).length > 0) ids.push(folder)
@@ -85,7 +92,7 @@ export class BackupRepository {
 
   /** The keys of a store's manifests, in sequence order. */
   async manifestKeys(storeId: string): Promise<string[]> {
-    return (await this.#keys(manifestPrefix(storeId))).filter((key) => /\/\d{12}$/.test(key)).sort()
+    return (await this.keys(manifestPrefix(storeId))).filter((key) => /\/\d{12}$/.test(key)).sort()
   }
 
   /** Reads all manifests of a store. Throws if any of them is unreadable. */
@@ -138,19 +145,19 @@ export class BackupRepository {
   }
 
   async parts(storeId: string): Promise<LogPart[]> {
-    return (await this.#keys(partsPrefix(storeId))).flatMap((key) => parsePart(this, key) ?? [])
+    return (await this.keys(partsPrefix(storeId))).flatMap((key) => parsePart(this, key) ?? [])
   }
 
   /** The ids of the stores that have a member record for this shard of a set. */
   async storesOf(member: SetMember): Promise<string[]> {
     const prefix = memberKey({ ...member, storeId: '' })
-    return (await this.#keys(prefix)).map((key) => key.slice(prefix.length)).filter((id) => storeIdPattern.test(id))
+    return (await this.keys(prefix)).map((key) => key.slice(prefix.length)).filter((id) => storeIdPattern.test(id))
   }
 
   /** The shard and store of each member record of a set, from one listing. */
   async listMembers(set: string): Promise<Pick<SetMember, 'shard' | 'storeId'>[]> {
     const prefix = `${setsPrefix}${set}-`
-    return (await this.#keys(prefix)).flatMap((key) => {
+    return (await this.keys(prefix)).flatMap((key) => {
       const match = /^(\d+)-([0-9a-f]{32})$/.exec(key.slice(prefix.length))
       return match === null ? [] : { shard: Number(match[1]), storeId: match[2] }
     })
@@ -166,13 +173,11 @@ export class BackupRepository {
 
   async memberRecords(): Promise<{ members: SetMember[]; unreadable: Unreadable[] }> {
     const read = (key: string): Promise<SetMember> => this.#readMember(key)
-    const records = await this.#readEach(await this.#keys(setsPrefix), read)
+    const records = await this.#readEach(await this.keys(setsPrefix), read)
     const known = new Set(records.values.map(memberCopyKey))
     const copyKeys: string[] = []
-    for (const directory of await this.#folders()) {
-      if (/^(shard-\d+|etcd)$/.test(directory))
-        copyKeys.push(...(await this.#keys(memberCopyKey({ directory, storeId: '' }))))
-    }
+    for (const directory of await this.shardDirectories())
+      copyKeys.push(...(await this.keys(memberCopyKey({ directory, storeId: '' }))))
     const copies = await this.#readEach(
       copyKeys.filter((key) => !known.has(key)),
       read,
@@ -201,11 +206,13 @@ export class BackupRepository {
    */
   async removeStore(storeId: string): Promise<boolean> {
     const manifests = (await this.manifestKeys(storeId)).reverse()
-    const pieces = await this.#keys(dataPrefix(storeId))
+    const pieces = await this.keys(dataPrefix(storeId))
     // The pieces of an unfinished backup are the youngest objects, so their retention ends last.
     const isUnfinished = (key: string): boolean => sequenceOf(key) > sequenceOf(manifests[0] ?? '/0')
     const parts = (await this.parts(storeId)).sort((a, b) => b.after - a.after).map(({ key }) => key)
-    for (const key of new Set([...parts, ...pieces.filter(isUnfinished), ...manifests, ...pieces, storeKey(storeId)])) {
+    const others = [...(await this.keys(coldPrefix(storeId))), ...(await this.keys(readMarkPrefix(storeId)))]
+    const rest = [...pieces, ...others, storeKey(storeId)]
+    for (const key of new Set([...parts, ...pieces.filter(isUnfinished), ...manifests, ...rest])) {
       if (!(await tryDelete(this.objects, key))) return false
     }
     return true
@@ -224,7 +231,7 @@ export class BackupRepository {
     const until = signal === undefined ? {} : { signal }
     const key = manifestKey(storeId, sequence)
     // Earlier versions find a store only by this marker, and a lifecycle rule may have expired it.
-    if (manifest.kind === 'full' && !(await this.#keys(storeKey(''))).includes(storeKey(storeId))) {
+    if (manifest.kind === 'full' && !(await this.keys(storeKey(''))).includes(storeKey(storeId))) {
       await tryReplace(this.objects, storeKey(storeId), encodeText(`${storeId}\n`), until)
     }
     try {
@@ -275,7 +282,20 @@ export class BackupRepository {
     return this.#open(key, await this.#reads.get(key))
   }
 
-  async #keys(prefix: string, shallow = false): Promise<string[]> {
+  /** Creates a JSON object that is never encrypted. Throws `objects.exists`. */
+  async createClear(key: string, value: object): Promise<void> {
+    await this.objects.put(key, encodeJson(value), { ifAbsent: true })
+  }
+
+  async readClear(key: string): Promise<unknown> {
+    return this.#parseJson(key, await this.#reads.get(key))
+  }
+
+  async shardDirectories(): Promise<string[]> {
+    return [...(await this.#folders())].filter((name) => /^(shard-\d+|etcd)$/.test(name))
+  }
+
+  async keys(prefix: string, shallow = false): Promise<string[]> {
     const keys: string[] = []
     for await (const key of this.#reads.list(prefix, { shallow })) keys.push(key)
     return keys
@@ -308,13 +328,13 @@ export class BackupRepository {
   async #stillListed(unreadable: readonly Unreadable[]): Promise<Unreadable[]> {
     const listed = new Set<string>()
     for (const folder of new Set(unreadable.map(({ key }) => key.slice(0, key.lastIndexOf('/') + 1)))) {
-      for (const key of await this.#keys(folder)) listed.add(key)
+      for (const key of await this.keys(folder)) listed.add(key)
     }
     return unreadable.filter(({ key }) => listed.has(key))
   }
 
   async #folders(): Promise<Set<string>> {
-    return new Set((await this.#keys('', true)).flatMap((key) => /^[^/]+(?=\/)/.exec(key) ?? []))
+    return new Set((await this.keys('', true)).flatMap((key) => /^[^/]+(?=\/)/.exec(key) ?? []))
   }
 
   /**
@@ -333,7 +353,11 @@ export class BackupRepository {
   }
 
   async #readJson(key: string): Promise<unknown> {
-    const text = decodeText(await this.readObject(key))
+    return this.#parseJson(key, await this.readObject(key))
+  }
+
+  #parseJson(key: string, bytes: Uint8Array): unknown {
+    const text = decodeText(bytes)
     let parsed: { format: number; checksum?: number } | null
     try {
       parsed = JSON.parse(text)

@@ -10,15 +10,24 @@
 import { encodeText } from '@orbitkv/bytes'
 import { type CommittedBatch, historyRevisionStep, shardsFileName, updateSettingsRecord } from '@orbitkv/engine'
 import { decodeSegment, entriesOf, manifestName, restoreStore } from '@orbitkv/log'
+import { FolderObjects, type ObjectStore } from '@orbitkv/objects'
 import { type Clock, type Disk, makeDurableDirectory, type RandomUint32, writeFileSynced } from '@orbitkv/runtime'
-import { createRestoredCatalog } from '@orbitkv/tiering'
-import { findHeir } from './ancestry.ts'
+import { createRestoredCatalog, restoredColdPath } from '@orbitkv/tiering'
+import { restoreColdObjects } from './cold.ts'
 import { withCompleteBackup } from './complete.ts'
 import { appendParts, download } from './download.ts'
 import { backupErrors } from './errors.ts'
-import { describeAbandoned, describeAhead, momentOfBackup, momentOfListed, momentOfRevision } from './history-choice.ts'
+import {
+  assertNotAhead,
+  assertReached,
+  describeAbandoned,
+  momentOfBackup,
+  momentOfListed,
+  momentOfRevision,
+} from './history-choice.ts'
 import { StoreListing } from './listing.ts'
 import { retryMisses } from './miss.ts'
+import { Ownership } from './owner.ts'
 import { type Moment, planRestore, type RestorePlan } from './plan.ts'
 import type { BackupRepository } from './repository.ts'
 
@@ -43,8 +52,10 @@ export interface RestoreOptions {
   readonly sequence?: number | undefined
   /** Called if the newest state lacks the writes of an earlier history. */
   readonly onWarning?: (warning: string) => void
-  /** Selects a store, if the repository holds several. */
+  /** Selects a store. Default: the owner of the repository. */
   readonly storeId?: string
+  /** The cold tier of the new store, which gets the objects that it lacks. Without it, they all go into the directory. */
+  readonly coldTier?: ObjectStore | undefined
   /** How far above the highest backed-up revision the restored store continues. */
   readonly revisionStep?: number
   readonly progress?: (bytesDone: number, bytesTotal: number) => void
@@ -76,8 +87,9 @@ export interface StagedRestore {
 export async function restore(options: RestoreOptions): Promise<RestoreReport> {
   const { vault } = options
   const stores = await vault.stores()
-  const sets = stores.map((id) => ({ id, members: [{ shard: 0, storeId: id, vault }] }))
-  const storeId = chooseId(stores, options.storeId ?? (await findHeir(sets, options)), vault.where)
+  const time = options.moment !== undefined && 'time' in options.moment ? options.moment.time : undefined
+  const wanted = options.storeId ?? (await new Ownership(vault, options.clock).choose(stores, time))
+  const storeId = chooseId(stores, wanted, vault.where)
   const listing = await StoreListing.read(vault, storeId)
   const moment = await resolveMoment(listing, options)
   await listing.limitTo(moment)
@@ -101,9 +113,11 @@ export async function resolveMoment(
   // The time of a set of stores is resolved already.
   if (moment?.isListed !== undefined || moment?.sequencesMax !== undefined) return moment
   const named = moment && (await retryMisses(() => momentOfListed(listing, moment.time, vault.where)))
-  if (named !== undefined || onWarning === undefined) return named ?? moment
-  const warnings = moment ? retryMisses(() => describeAhead(listing, moment.time)) : describeAbandoned(listing)
-  for (const warning of await warnings) onWarning(warning)
+  if (named !== undefined) return named
+  if (moment !== undefined) {
+    await retryMisses(() => assertReached([listing], moment.time, vault.where))
+    await retryMisses(() => assertNotAhead(listing, moment.time, vault.where))
+  } else if (onWarning !== undefined) for (const warning of await describeAbandoned(listing)) onWarning(warning)
   return moment
 }
 
@@ -135,8 +149,12 @@ export async function stageRestore(first: RestorePlan, options: RestoreOptions):
       }
     },
     async finish(revisionMax = limit.revision) {
-      if (plan.coldObjects.length > 0) await createRestoredCatalog(disk, path, plan.coldObjects, randomUint32)
-      const revisionNext = first.revisionSeen + (revisionStep ?? stepAt(clock.now(), first))
+      if (plan.coldObjects.length > 0) {
+        const tier = options.coldTier ?? new FolderObjects(restoredColdPath(path), options)
+        await restoreColdObjects(options.vault, plan.storeId, plan.coldObjects, tier)
+        await createRestoredCatalog(disk, path, plan.coldObjects, randomUint32)
+      }
+      const revisionNext = first.revisionSeen + (revisionStep ?? revisionStepAt(clock.now(), first))
       const { storeId, revision, time } = await restoreStore(path, {
         disk,
         clock,
@@ -144,7 +162,6 @@ export async function stageRestore(first: RestorePlan, options: RestoreOptions):
         storeId: plan.storeId,
         contents: plan.base.contents,
         revisionNext,
-        revisionSeen: first.revisionSeen,
         revisionMax,
         timeMax: limit.time,
       })
@@ -159,7 +176,8 @@ export async function stageRestore(first: RestorePlan, options: RestoreOptions):
  * How many revisions a restore skips. It cannot know whether the same backups were restored before, since it may not
  * write to the target. It therefore skips what such a store may have issued by now. Spec: docs/formats/histories-v1.md
  */
-function stepAt(now: number, { revisionSeen, timeSeen = now }: RestorePlan): number {
+export function revisionStepAt(now: number, seen: Pick<RestorePlan, 'revisionSeen' | 'timeSeen'>): number {
+  const { revisionSeen, timeSeen = now } = seen
   const ageStepLimit = revisionSeen < ageStepRevisionMax ? ageStepMax : historyRevisionStep
   const ageStep = (Math.max(0, Math.floor(now - timeSeen)) * revisionsPerMs) % ageStepLimit
   // A promotion or a forced recovery that the backups have missed starts between these two ranges.

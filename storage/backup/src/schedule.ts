@@ -18,7 +18,6 @@ import { backupErrors } from './errors.ts'
 import type { BackupKind, Manifest } from './manifest.ts'
 import { type PruneReport, pruneBackups } from './prune.ts'
 import type { BackupRepository } from './repository.ts'
-import { Writer } from './writer.ts'
 
 /** The fraction of the archive interval that one archive may take. */
 const archiveShare = 0.5
@@ -41,7 +40,6 @@ export type ScheduleEvent =
   | { readonly kind: 'made'; readonly report: BackupReport }
   | ({ readonly kind: 'pruned' } & Omit<PruneReport, 'backupsKept'>)
   | { readonly kind: 'failed'; readonly error: Error }
-  | { readonly kind: 'rival'; readonly error: Error }
 
 export interface ScheduleOptions {
   readonly source: ScheduleSource
@@ -52,6 +50,7 @@ export interface ScheduleOptions {
   readonly settings?: BackupOptions['settings']
   /** Whether no cluster checks the store's clock, and keeps its copies from running beside it. The schedule then guards against both. */
   readonly isStandalone?: boolean
+  readonly claim?: BackupOptions['claim']
   readonly tell: (event: ScheduleEvent) => void
   /** Told when the store's own log archive has to wait for a backup, and when it has caught up. */
   readonly onWaiting?: (isWaiting: boolean) => void
@@ -83,9 +82,6 @@ export class BackupSchedule {
   #copyBegunAt = 0
   #copiedAt: number
   readonly #checks: CheckPace
-  readonly #writer: Writer
-  /** When another writer was last found, by the monotonic clock. */
-  #rivalAtMs = Number.NEGATIVE_INFINITY
   /** When its recent full backups finished, by the monotonic clock. */
   readonly #fullsAtMs: number[] = []
   /** The full backups whose chains have lost an object, since the last check that passed. */
@@ -97,18 +93,15 @@ export class BackupSchedule {
    * tracked separately, so that a successful archive does not hide a failing backup.
    */
   readonly #succeeded = new Map<'archive' | 'copy', boolean>()
+  /** Since when `isWorking` has been false, by the monotonic clock. */
+  failingSince: number | undefined
+  /** The latest failure since then. */
+  lastError: OrbitError | undefined
 
   constructor(options: ScheduleOptions) {
     this.#options = options
     this.#copiedAt = options.clock.now()
     this.#checks = new CheckPace(options.vault, cyclesPerCheck)
-    const { clock, config, tell, vault } = options
-    const onRival = (error: Error): void => {
-      if (!this.hasRival) tell({ kind: 'rival', error })
-      this.#rivalAtMs = clock.monotonic()
-    }
-    // Even an idle server writes an incremental backup in each interval.
-    this.#writer = new Writer(vault.randomUint32, { clock, silenceMs: 2 * config.incrementalEvery, onRival })
   }
 
   /** Starts the schedule. The first cycle runs immediately. */
@@ -141,12 +134,6 @@ export class BackupSchedule {
   /** When the log was last copied or found up to date, in Unix milliseconds. */
   get copiedAt(): number {
     return this.#copiedAt
-  }
-
-  /** Whether a copy of the store has written to the target within `fullEvery`. */
-  get hasRival(): boolean {
-    const { clock, config } = this.#options
-    return clock.monotonic() - this.#rivalAtMs < config.fullEvery
   }
 
   /** Whether the latest archive and the latest backup both succeeded. Undefined until the first attempt has ended. */
@@ -244,8 +231,8 @@ export class BackupSchedule {
   }
 
   get #common(): Omit<BackupOptions, 'kind'> {
-    const { vault, disk, clock, config, settings, isStandalone } = this.#options
-    const writing = { writer: this.#writer, watchesTarget: isStandalone }
+    const { vault, disk, clock, config, settings, isStandalone, claim } = this.#options
+    const writing = { claim, isReplica: !isStandalone, watchesTarget: isStandalone }
     const pace = { bytesPerSecond: config.bytesPerSecond, archiveMsMax: this.#archiveMsMax }
     return { vault, disk, clock, settings, ...pace, ...writing, signal: this.#stop.signal, isScheduled: true }
   }
@@ -265,6 +252,7 @@ export class BackupSchedule {
       await work()
       this.failure = ''
       this.#succeeded.set(kind, true)
+      if (this.isWorking) this.failingSince = this.lastError = undefined
     } catch (error) {
       if (!(error instanceof OrbitError)) throw error
       if (this.#stop.signal.aborted) return
@@ -272,6 +260,8 @@ export class BackupSchedule {
       this.#chain = undefined
       this.failure = error.message
       this.#succeeded.set(kind, false)
+      this.failingSince ??= this.#options.clock.monotonic()
+      this.lastError = error
       this.#options.tell({ kind: 'failed', error })
     }
   }

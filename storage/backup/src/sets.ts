@@ -10,6 +10,7 @@ import { OrbitError } from '@orbitkv/base'
 import type { HistoryStart } from '@orbitkv/engine'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import { backupErrors } from './errors.ts'
+import { hasSoundFull } from './evidence.ts'
 import { historyOf } from './log-parts.ts'
 import type { StoreBackups } from './manifest.ts'
 import { assertNoneNewer, endsOf, type Moment, planRestore, type RestorePlan, reaches, seenIn } from './plan.ts'
@@ -152,6 +153,9 @@ export async function removeSuperseded(
   const anchor = anchors.find(({ startedAt }) => startedAt === anchorAt)
   const { revisionSeen } = seenIn(stores.filter((_, index) => members[index].storeId === anchor?.storeId))
   const remaining: SetMember[] = []
+  let soundness: Promise<boolean> | undefined
+  const isAnchorSound = (): Promise<boolean> =>
+    (soundness ??= hasSoundFull(vault, manifests.find((own) => own.includes(anchor!))!, anchor!.sequence))
   for (const [index, member] of members.entries()) {
     const own = manifests[index]
     // A member without a manifest may be making its first backup, and an unreadable manifest may be a recent one.
@@ -162,8 +166,18 @@ export async function removeSuperseded(
     if (own.length === 0 && stores[index].unreadable.length === 0 && !isAhead)
       for (const { key } of parts.toSorted((a, b) => b.after - a.after)) await tryDelete(vault.objects, key)
     const isNeeded = isUncertain || isAhead || own.some(({ finishedAt }) => finishedAt >= anchorAt)
-    if (isNeeded || !(await vault.removeStore(member.storeId))) remaining.push(member)
-    else for (const key of [memberCopyKey(member), memberKey(member)]) await tryDelete(top.objects, key)
+    if (isNeeded || !(await isAnchorSound()) || !(await removeMember({ top, vault }, member))) remaining.push(member)
   }
   return remaining
+}
+
+/** Deletes a store's backups, and then its member record. Resolves to false if the bucket still retains a backup. */
+export async function removeMember(
+  { top, vault }: { readonly top: BackupRepository; readonly vault: BackupRepository },
+  member: SetMember,
+): Promise<boolean> {
+  if (!(await vault.removeStore(member.storeId))) return false
+  if (member.directory !== '')
+    for (const key of [memberCopyKey(member), memberKey(member)]) await tryDelete(top.objects, key)
+  return true
 }

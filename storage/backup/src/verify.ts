@@ -2,11 +2,21 @@
 
 /// <reference lib="es2024.collection" />
 
-import { forEachConcurrently, messageOf } from '@orbitkv/base'
+import { forEachConcurrently, hasCode, messageOf } from '@orbitkv/base'
 import type { HeldColdObject } from '@orbitkv/engine'
+import { coldObjectsOf, readColdCopy } from './cold.ts'
 import { backupErrors } from './errors.ts'
 import { readPart } from './log-parts.ts'
-import { fileId, fileName, isComplete, type Manifest, manifestKey, type Piece, type StoreBackups } from './manifest.ts'
+import {
+  coldKey,
+  fileId,
+  fileName,
+  isComplete,
+  type Manifest,
+  manifestKey,
+  type Piece,
+  type StoreBackups,
+} from './manifest.ts'
 import { planRestore } from './plan.ts'
 import { isKeyError, isLoss, ReadResults } from './read-results.ts'
 import type { BackupRepository } from './repository.ts'
@@ -22,7 +32,9 @@ export interface BackupVerifyReport {
   readonly faults: readonly BackupFault[]
   /** The sequence numbers of backups with a point that cannot be restored. */
   readonly lost: readonly number[]
-  /** Objects in the store's cold tier, which are not checked here. */
+  /** The keys of the pieces that exist, but are damaged. */
+  readonly damaged: readonly string[]
+  /** Objects that only the store's cold tier has, which are not checked here. */
   readonly coldObjects: readonly HeldColdObject[]
   /**
    * The number of full and incremental backups that do not list their cold-tier objects. Earlier versions wrote no such
@@ -57,9 +69,11 @@ export async function verifyBackups(
   const { manifests, unreadable } = backups
   const pieces = piecesOf(backups)
   const faults = unreadable.map(({ key, error }) => ({ object: key, file: '', problem: error.message }))
+  const damaged: string[] = []
   for (const [object, piece] of pieces) {
     const loss = results.lossOf(piece)
     if (loss !== undefined) faults.push({ object, file: fileName(piece), problem: loss.message })
+    if (loss !== undefined && !hasCode(loss, 'objects.not_found')) damaged.push(object)
   }
   await forEachConcurrently(parts, concurrentReadsMax, async (part) => {
     try {
@@ -78,15 +92,32 @@ export async function verifyBackups(
     if (faults.every((fault) => fault.problem !== problem))
       faults.push({ object: `backup ${manifest.sequence}`, file: '', problem })
   }
-  const coldObjects = new Map(manifests.flatMap((one) => (one.coldObjects ?? []).map((object) => [object.id, object])))
+  const coldObjects = coldObjectsOf(manifests)
+  const copies = coldObjects.filter(({ isCopied }) => isCopied)
+  await forEachConcurrently(copies, concurrentReadsMax, async (copy) => {
+    try {
+      await readColdCopy(repository, storeId, copy)
+    } catch (error) {
+      if (!isLoss(error) && !isKeyError(error)) throw error
+      // A server may have pruned it meanwhile.
+      if (
+        coldObjectsOf((await withoutPruned(repository, storeId, backups)).manifests).every(({ id }) => id !== copy.id)
+      )
+        return
+      const object = coldKey(storeId, copy.id)
+      faults.push({ object, file: '', problem: error.message })
+      if (!hasCode(error, 'objects.not_found')) damaged.push(object)
+    }
+  })
   return {
     faults,
     lost,
-    coldObjects: [...coldObjects.values()],
+    damaged,
+    coldObjects: coldObjects.filter(({ isCopied }) => !isCopied),
     backupsUnchecked: manifests.filter((one) => isComplete(one) && one.coldObjects === undefined).length,
     backupsChecked: manifests.length,
-    piecesChecked: pieces.size + parts.length,
-    bytesChecked: parts.reduce((sum, { bytes }) => sum + bytes, bytesOf(pieces.values())),
+    piecesChecked: pieces.size + parts.length + copies.length,
+    bytesChecked: [...parts, ...copies].reduce((sum, { bytes }) => sum + bytes, bytesOf(pieces.values())),
   }
 }
 

@@ -41,57 +41,22 @@ async function restored(fixture: Fixture, point: { moment?: Moment; sequence?: n
   return { state, warnings }
 }
 
-for (const isIdle of [false, true]) {
-  test(`${isIdle ? 'an idle' : 'a busy'} store wins its target back from a copy, which then stops`, async (t) => {
-    // Equal seeds give the two the same id and the same first writes.
-    const [live, copy] = [await opened(t), await opened(t)]
-    const { signal } = new AbortController()
-    const own = scheduleOf(live)
-    const other = scheduleOf(copy, live.vault)
+test('of two exact copies, the first to write keeps the target, and the other is refused', async (t) => {
+  // Equal seeds give the two the same id and the same first writes.
+  const [live, copy] = [await opened(t), await opened(t)]
+  const { signal } = new AbortController()
+  const [own, other] = [scheduleOf(live), scheduleOf(copy, live.vault)]
+  await own.schedule.request('full')
+  await other.schedule.archiveRest(signal)
+  for (let count = 0; count < 2; count++) {
     await live.writes(5)
-    await own.schedule.request('full')
-    copy.clock.advance(minute)
-    await copy.store.put('trial', 'key')
-    await other.schedule.request('incremental')
-    live.clock.advance(2 * minute)
-    const [time, stateThen] = [live.clock.now() - 1000, live.newest.state]
-    if (!isIdle) await live.writes(5)
     await own.schedule.archiveRest(signal)
-    assert.deepEqual([own.schedule.hasRival, own.events.filter(({ kind }) => kind === 'rival').length], [true, 1])
-
-    for (let count = 0; count < 2; count++)
-      await assert.rejects(other.schedule.archiveRest(signal), {
-        code: 'backup.other_writer',
-        message: /makes no backups/,
-      })
-    const newest = await restored(live)
-    assertSameState(newest.state, live.newest.state, 'the newest state')
-    assert.match(newest.warnings.join(), /^backup 10000 was made of a copy that ran beside the store[^;]*;[^;]*$/)
-    assertSameState((await restored(live, { moment: { time } })).state, stateThen, 'while the copy ran')
-    assert.ok((await restored(live, { sequence: 10_000 })).state.has('trial'))
-    live.clock.advance(day)
-    assert.equal(own.schedule.hasRival, false)
-    copy.clock.advance(2 * hour)
-    assert.equal((await other.schedule.request('incremental')).manifest!.kind, 'full', 'once the store is silent')
-  })
-}
-
-test('a copy that takes no write leaves the target to the store, whether it is old or current', async (t) => {
-  for (const isOld of [true, false]) {
-    const [live, copy] = [await opened(t), await opened(t)]
-    const { signal } = new AbortController()
-    const [own, other] = [scheduleOf(live), scheduleOf(copy, live.vault)]
-    if (isOld) await live.writes(5)
-    await own.schedule.request('full')
-    await other.schedule.archiveRest(signal)
-    for (let count = 0; count < 2; count++) {
-      await live.writes(5)
-      await own.schedule.archiveRest(signal)
-      await assert.rejects(other.schedule.archiveRest(signal), { code: 'backup.other_writer' })
-    }
-    assert.deepEqual([own.schedule.hasRival, other.schedule.hasRival], [isOld, true])
-    assertSameState((await restored(live)).state, live.newest.state, 'the newest state')
+    await assert.rejects(other.schedule.archiveRest(signal), { code: 'backup.behind' })
+    await assert.rejects(other.schedule.request('full'), { code: 'backup.behind' })
+    await copy.store.put('trial', String(count))
   }
+  assert.equal(other.schedule.lastError?.code, 'backup.behind')
+  assertSameState((await restored(live)).state, live.newest.state, 'the newest state')
 })
 
 test('a target that refuses the search for another writer still gets its archives', async (t) => {
@@ -162,7 +127,7 @@ test('a backup whose clock was behind expires no earlier one', async (t) => {
   assert.equal((await pruneBackups({ vault, clock, storeId, keepMs: minute })).backupsRemoved, 1)
 })
 
-test('a restore to a time says so if the time of the store was ahead', async (t) => {
+test('a restore to a time fails if the time of the store was ahead', async (t) => {
   const fixture = await opened(t)
   await fixture.backUp('full')
   fixture.clock.stepWall(hour)
@@ -172,8 +137,20 @@ test('a restore to a time says so if the time of the store was ahead', async (t)
   const listed = await restored(fixture, { moment: { time: finishedAt } })
   assertSameState(listed.state, fixture.newest.state, 'the listed time')
   assert.deepEqual(listed.warnings, [])
-  const { warnings } = await restored(fixture, { moment: { time: finishedAt + 1 } })
-  assert.match(warnings.join(), /ahead of the clock, so this state lacks writes of backup 10000/)
+  const remedy = new RegExp(`backup 10000 .* --at ${new Date(finishedAt).toISOString()}`)
+  await assert.rejects(restored(fixture, { moment: { time: finishedAt + 1 } }), {
+    code: 'backup.time_ahead',
+    message: remedy,
+  })
+})
+
+test('a restore to a time after the backups fails, and names the time that they reach', async (t) => {
+  const fixture = await opened(t)
+  fixture.clock.advance(minute)
+  const { finishedAt: time } = (await fixture.backUp('full')).manifest!
+  const message = new RegExp(`end at ${new Date(time).toISOString()}`)
+  await assert.rejects(restored(fixture, { moment: { time: time + 1 } }), { code: 'backup.not_reached', message })
+  assertSameState((await restored(fixture, { moment: { time } })).state, fixture.newest.state, 'the named time')
 })
 
 test('the error of an incomplete backup names the newest complete one, which restores', async (t) => {

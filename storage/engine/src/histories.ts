@@ -22,8 +22,6 @@ export interface HistoryStart {
   readonly epoch: number
   /** The last state that it shares with its parent. */
   readonly parent: { readonly revision: number; readonly time: number }
-  /** After a restore: the store that was backed up, and how far its backups reached. Release 0.9.0 and earlier omit it. */
-  readonly source?: { readonly storeId: string; readonly revisionSeen: number }
   /**
    * Set if the shard had already served since the recovery, under a release that recorded none. The record then only
    * sets its backups right. Clients have gone on in this history, so their positions stay valid.

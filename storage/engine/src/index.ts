@@ -21,6 +21,7 @@ export {
   type RecordedOption,
   readSettingsRecord,
   recordedOptions,
+  retainsHistory,
   type SettingsRecord,
   updateSettingsRecord,
   withoutRecording,

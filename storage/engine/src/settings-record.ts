@@ -95,3 +95,10 @@ export async function updateSettingsRecord(
     return error
   }
 }
+
+/** Whether the store's program or server has asked to keep some history. */
+export function retainsHistory(record: SettingsRecord | undefined): boolean {
+  const options = record?.options ?? {}
+  const limits = [options.historyMs, options.historyVersionsMax, options.historyRevisionsMax, options.historyBytesMax]
+  return options.historyMs !== 0 && limits.some((limit) => Number(limit) > 0)
+}

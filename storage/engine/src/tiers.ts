@@ -23,6 +23,8 @@ export interface HeldColdObject {
 }
 
 export interface TieredHold extends FilesHold {
+  /** Present if the store is open with its tiers. */
+  readonly readCold?: Tiering['readObject'] | undefined
   /** Present if the store has a tier catalog. */
   readonly cold?: {
     /**
@@ -65,6 +67,8 @@ export interface ColdWriter {
 /** The engine reads cold values through this interface, includes its statistics, and stops it on close. */
 export interface Tiering extends ColdReader {
   stats(): Readonly<Record<string, string | number | boolean>>
+  /** Reads a whole cold object, for a backup. */
+  readObject?(object: string, signal: AbortSignal): Promise<Uint8Array>
   /** Verifies the tiering metadata files and every cold value. */
   verify?(): Promise<{ readonly faults: readonly Fault[]; readonly unchecked: readonly string[] }>
   /** Stops tiering, and resolves once it no longer uses the engine. */

@@ -80,11 +80,6 @@ export function isRetained(error: unknown): boolean {
   )
 }
 
-/** Whether the service or its policy may have refused an upload because of the header for encryption. Services differ in how they say so. */
-export function mayRefuseEncryption(error: unknown): boolean {
-  return [400, 403, 405, 500, 501].includes(statusOf(error) ?? 0) && !isRetained(error)
-}
-
 /** Whether a multipart upload has been completed or aborted. */
 export function isUploadGone(error: unknown): boolean {
   return (error as SdkError | undefined)?.name === 'NoSuchUpload'

@@ -5,13 +5,13 @@
 
 import type { Readable } from 'node:stream'
 import type { PutObjectCommandInput, StorageClass } from '@aws-sdk/client-s3'
-import { second, warnOnce } from '@orbitkv/base'
+import { second } from '@orbitkv/base'
 import { assertPeerVersion, type Clock, realClock } from '@orbitkv/runtime'
 import { md5 } from './checksums.ts'
 import type { S3Config, S3Settings } from './config.ts'
 import { objectsErrors } from './errors.ts'
 import { type SignedRequest, translateForGoogle } from './google.ts'
-import { isRetained, mayRefuseEncryption, statusOf } from './s3-failures.ts'
+import { isRetained, statusOf } from './s3-failures.ts'
 import type { ListOptions } from './types.ts'
 
 export interface S3Response {
@@ -106,8 +106,6 @@ export async function openS3(config: S3Settings, clock: Clock, isGoogle = false)
   const storageClass = config.storageClass === '' ? {} : { StorageClass: config.storageClass as StorageClass }
   const hasGoogleKey = isGoogle && config.kmsKey !== ''
   let hasOwnKey: boolean | undefined
-  /** Whether uploads may go on without the header for encryption, and whether they do. */
-  let header: 'required' | 'optional' | 'refused' = 'required'
   /** The forms that the service may support, best first. A `gs://` target may name an endpoint that speaks only S3. */
   let preconditions: readonly Precondition[] = [...(isGoogle ? (['google'] as const) : []), 'if-none-match', 'none']
 
@@ -149,16 +147,15 @@ export async function openS3(config: S3Settings, clock: Clock, isGoogle = false)
    */
   async function encryption(signal: AbortSignal | undefined): Promise<Encryption> {
     if (config.kmsKey !== '') return isGoogle ? {} : { ServerSideEncryption: 'aws:kms', SSEKMSKeyId: config.kmsKey }
-    if (!config.enableServerSideEncryption || header === 'refused') return {}
+    if (!config.enableServerSideEncryption) return {}
     hasOwnKey ??= await client.send(new sdk.GetBucketEncryptionCommand({ Bucket }), until(signal)).then(
       ({ ServerSideEncryptionConfiguration: found }) =>
         found?.Rules?.some((rule) => rule.ApplyServerSideEncryptionByDefault?.SSEAlgorithm?.startsWith('aws:kms')) ??
         false,
       (error: Error) => {
-        // Releases before 0.10.0 sent no header to an endpoint from the environment then, and their uploads must go on.
-        if (error.name === 'AccessDenied' && endpoint === undefined) header = 'optional'
         // AWS encrypts every bucket by default, so there the header is safe to omit when the setting cannot be read.
-        if (error.name === 'AccessDenied') return /(^|\.)amazonaws\.com(\.cn)?$/.test(host)
+        if (error.name === 'AccessDenied')
+          return /(^|\.)amazonaws\.(com|com\.cn|eu)$/.test(host) || encryptsUnasked(signal)
         if (error.name !== 'NoSuchBucket' && [404, 405, 501].includes(statusOf(error) ?? 0)) return false
         // The setting is unknown for now, so the next write asks again. If the cause also affects this write, the write
         // reports the error.
@@ -169,27 +166,24 @@ export async function openS3(config: S3Settings, clock: Clock, isGoogle = false)
     return hasOwnKey === true ? {} : { ServerSideEncryption: 'AES256' }
   }
 
-  /** Sends the first request of an upload with the header for encryption, or else without it if that is allowed. */
-  async function encrypted<Result>(
-    signal: AbortSignal | undefined,
-    send: (encryption: Encryption) => Promise<Result>,
-  ): Promise<Result> {
-    const asked = await encryption(signal)
+  /** Finds out with an empty object whether the bucket encrypts by default. Undefined if it refuses that object. */
+  async function encryptsUnasked(signal: AbortSignal | undefined): Promise<boolean | undefined> {
+    const probe = { Bucket, Key: [config.prefix, 'encryption-probe'].filter(Boolean).join('/') }
+    const Body = new Uint8Array(0)
+    const input = { ...probe, Body, ContentMD5: await contentMd5(Body, clock) }
+    const put = (headers: Encryption) => client.send(new sdk.PutObjectCommand({ ...input, ...headers }), until(signal))
     try {
-      const result = await send(asked)
-      // The service can encrypt, so a later refusal has another cause.
-      if (header === 'optional') header = 'required'
-      return result
-    } catch (error) {
-      if (header === 'required' || asked.ServerSideEncryption === undefined || !mayRefuseEncryption(error)) throw error
-      const result = await send({})
-      header = 'refused'
-      warnOnce(
-        'ORBIT_NOT_ENCRYPTED',
-        `the bucket ${Bucket} at ${host} refuses the request for encryption, so objects may be stored unencrypted; ` +
-          "configure the service's KMS, or set enable_server_side_encryption=false",
+      // A service that cannot encrypt gets no object at all. A policy that demands the KMS key answers with 403.
+      await put({ ServerSideEncryption: 'AES256' }).catch((error) => statusOf(error) === 403 || Promise.reject(error))
+      const { ServerSideEncryption: applied } = await put({}).catch((error) =>
+        statusOf(error) === 403 ? { ServerSideEncryption: undefined } : Promise.reject(error),
       )
-      return result
+      // A write-once bucket keeps the probe, which harms nothing.
+      await client.send(new sdk.DeleteObjectCommand(probe), until(signal)).catch(() => {})
+      return applied !== undefined
+    } catch (error) {
+      if ([400, 405, 501].includes(statusOf(error) ?? 0)) return undefined
+      throw error
     }
   }
 
@@ -203,18 +197,15 @@ export async function openS3(config: S3Settings, clock: Clock, isGoogle = false)
         Metadata: metadata,
         ContentMD5: await contentMd5(Body, clock),
         ...storageClass,
+        ...(await encryption(signal)),
       }
-      await encrypted(signal, (headers) => {
-        const send = (form: Precondition) => putObject({ ...input, ...headers }, form, signal)
-        if (!ifAbsent) return send('none')
-        return hasGoogleKey ? send('google') : conditionally(send)
-      })
+      const send = (form: Precondition) => putObject(input, form, signal)
+      if (!ifAbsent) return send('none')
+      return hasGoogleKey ? send('google') : conditionally(send)
     },
     async createMultipartUpload(Key, { metadata, signal }) {
-      const input = { Bucket, Key, Metadata: metadata, ...storageClass }
-      const send = (headers: Encryption) =>
-        client.send(new sdk.CreateMultipartUploadCommand({ ...input, ...headers }), until(signal))
-      return (await encrypted(signal, send)).UploadId ?? ''
+      const input = { Bucket, Key, Metadata: metadata, ...storageClass, ...(await encryption(signal)) }
+      return (await client.send(new sdk.CreateMultipartUploadCommand(input), until(signal))).UploadId ?? ''
     },
     async uploadPart(Key, UploadId, PartNumber, Body, signal) {
       const ContentMD5 = await contentMd5(Body, clock)

@@ -215,6 +215,13 @@ export class History {
     return { changes: [historyChange(start), this.compactChange(revision)], revision, time }
   }
 
+  /** The batch with which an old copy of a store goes on, as if it had been restored. */
+  startAfterCopy(revision: number, time: number): Batch {
+    const parent = { revision: this.#engine.appendedRevision, time: this.#engine.appendedTime }
+    const start = { revision, time, cause: 'restore', epoch: 0, parent } as const
+    return { changes: [historyChange(start), this.compactChange(revision)], revision, time }
+  }
+
   /** Makes earlier revisions unreadable immediately. They are discarded once no pin needs them. */
   async compactTo(revision: number): Promise<void> {
     this.#compactedTo = Math.max(this.#compactedTo, revision)

@@ -180,6 +180,11 @@ export class StoreOwner implements ShardOwner {
     return isDone
   }
 
+  startHistory(revision: number): void {
+    this.#writes.queue.drain()
+    this.#writes.startHistory(revision)
+  }
+
   catchUpWithExpiry(): void {
     this.#writes.queue.drain()
     this.#writes.catchUpWithExpiry()

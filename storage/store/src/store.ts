@@ -447,7 +447,8 @@ export class EngineStore extends StoreReader implements Store {
     const hold = await engine.holdFiles()
     const isSoleWriter = engine.replication === undefined && !engine.capabilities.follows
     const isCurrent = isSoleWriter && hold.position >= appendedPosition
-    return Object.assign(hold, { histories, currentAt: isCurrent ? wallTime : undefined })
+    const readCold = engine.tiering?.readObject?.bind(engine.tiering)
+    return Object.assign(hold, { histories, readCold, currentAt: isCurrent ? wallTime : undefined })
   }
 
   close(): Promise<void> {

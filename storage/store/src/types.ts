@@ -198,7 +198,10 @@ export interface StoreStats extends EngineStats {
 }
 
 export interface CompactOptions {
-  /** Keeps the history that the retention settings still cover. By default, `compact` discards it. */
+  /**
+   * Keeps the history that the retention settings still cover. Default: true if the store has recorded such a setting, as it does
+   * when it is opened with `historyMs`.
+   */
   readonly keepHistory?: boolean
 }
 
@@ -458,6 +461,8 @@ export interface ShardOwner extends Owner, CommittedReads, Loader {
    * number per call: if it returns false, some remain and it must be called again.
    */
   resetTime(): boolean
+  /** Continues a store that is no replica at `revision`, which must be above its own, and drops all history. */
+  startHistory(revision: number): void
   readonly keyspaces: KeyspaceDirectory
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at?: At): RecordView | undefined
   /**

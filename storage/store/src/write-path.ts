@@ -336,6 +336,18 @@ export class WritePath {
     return true
   }
 
+  /** See `ShardOwner.startHistory`. */
+  startHistory(revision: number): void {
+    const { engine, committer, history } = this.#options
+    this.assertWritable()
+    if (committer.failure !== undefined) throw committer.failure
+    const batch = history.startAfterCopy(revision, this.now())
+    engine.append(batch)
+    this.#appended(batch.changes, true)
+    this.uncommitted.holdReads()
+    this.settleInBackground(() => history.reload())
+  }
+
   /** See `ShardOwner.catchUpWithExpiry`. One deletion suffices, because its batch has the present time. */
   catchUpWithExpiry(): void {
     if (this.expirer.isDue(this.now())) Loads.outside(() => this.#expire(1, true))

@@ -93,7 +93,7 @@ export function createRestoredCatalog(
   objects: readonly HeldColdObject[],
   randomUint32: RandomUint32,
 ): Promise<void> {
-  const borrowed = Object.fromEntries(objects.map(({ id, ...object }) => [id, object]))
+  const borrowed = Object.fromEntries(objects.map(({ id, bytes, checksum }) => [id, { bytes, checksum }]))
   return writeCatalog(disk, path, { ...newCatalog(randomId(randomUint32)), borrowed })
 }
 

@@ -42,6 +42,7 @@ import type { TieringConfig } from './config.ts'
 import { tierErrors } from './errors.ts'
 import { ObjectWriter } from './object-writer.ts'
 import { Ownership, type Retention, renewMs } from './ownership.ts'
+import { hasRestoredObjects, restoredColdPath, uploadRestoredObjects } from './restored.ts'
 import { statusOf, type TierStatus } from './status.ts'
 import { type ColdKey, type ColdLoss, findColdLosses } from './verify.ts'
 import { WarmTier } from './warm.ts'
@@ -135,13 +136,21 @@ class StoreTiering implements Tiering, StoreTiers {
   constructor(engine: Engine, options: TieringOptions) {
     this.#engine = engine
     this.#options = options
-    this.#storage = new ColdStorage(options.config.coldTarget, options, this.#stopping.signal)
+    const { disk, path, config, isReadOnly } = options
+    const readsRestored = (config.coldTarget === '' || isReadOnly) && hasRestoredObjects(disk, path)
+    this.#storage = new ColdStorage(
+      readsRestored ? restoredColdPath(path) : config.coldTarget,
+      options,
+      this.#stopping.signal,
+    )
     this.#cache = new ColdCache(this.#storage, options.clock, options.config.coldCacheBytes)
   }
 
   async start(): Promise<void> {
-    const { config, isReadOnly } = this.#options
+    const { disk, path, config, isReadOnly } = this.#options
     if (config.coldTarget !== '') await this.#storage.open()
+    if (config.coldTarget !== '' && !isReadOnly && hasRestoredObjects(disk, path))
+      await uploadRestoredObjects(path, this.#storage, this.#options)
     // Reads need no catalog. Passes and `verify` report its damage.
     this.#ownership = unlessCorrupt(() => this.#load())
     this.status()
@@ -155,6 +164,10 @@ class StoreTiering implements Tiering, StoreTiers {
 
   fetch(pointer: ColdPointer): Promise<Uint8Array> {
     return this.#cache.fetch(pointer)
+  }
+
+  async readObject(object: string, signal: AbortSignal): Promise<Uint8Array> {
+    return (await this.#storage.open()).get(objectKey(object), { signal })
   }
 
   stats(): Record<string, string | number> {

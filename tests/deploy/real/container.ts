@@ -22,7 +22,7 @@ const files = {
     export const Job = defineActor({ name: 'job', state: () => ({}), methods: { orphan } })`,
 }
 const anyTime = `put a 1, get a, scan --limit 1, del a, import /etc/orbitkv/rows.csv --key id, export - --format ndjson, stats,
-  verify, backup, backup list, backup verify, backup prune, restore --from /backups --data /tmp/restored`
+  verify, backup, backup list, backup verify, backup prune --keep 30d, restore --from /backups --data /tmp/restored`
 const whileRunning = `config check, clients, slow, top, disk, debug bundle, actors call job a orphan, actors list job,
   actors reload, orders halt --instrument A`
 const whileStopped = 'compact, repair --dry-run, unlock, convert --to lsm_tree'

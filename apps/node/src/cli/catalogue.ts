@@ -213,14 +213,15 @@ const compact: Command = {
   name: 'compact',
   summary: 'reclaim disk space',
   description: [
-    'Rewrites the store in key order, dropping history and overwritten or deleted records. Stores also compact in the background; this gives the smallest size and fastest scans. It needs free space equal to the live data, and a crash loses nothing.',
-    'With --compression zstd or store.compression, all data is compressed; otherwise all data is decompressed.',
+    'Rewrites the store in key order, dropping the overwritten and deleted records that its history no longer needs. Stores also compact in the background; this gives the smallest size and fastest scans. It needs free space equal to the live data, and a crash loses nothing.',
+    'All data gets the compression that the store has recorded, unless --compression or store.compression names another.',
   ],
   operands: [],
   flags: [
     dataFlag,
     compressionFlag,
-    { name: 'keep-history', kind: 'switch', help: "Keep the history that the store's settings retain." },
+    { name: 'drop-history', kind: 'switch', help: 'Drop all history too, except that of the etcd API.' },
+    { name: 'keep-history', kind: 'switch', help: 'Has no effect, since the history is kept by default.' },
     ...commonFlags,
   ],
   examples: [

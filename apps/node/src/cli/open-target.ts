@@ -234,12 +234,10 @@ export async function openFolder(
   const mode = { createIfMissing: purpose === 'create', readOnly: purpose === 'read' }
   const isGuessed = purpose !== 'read' && (context.args.command.name === 'backup' || !storeRecord(context.config))
   const history = isGuessed ? keptHistory(context, openConfig) : {}
-  // `orbit compact` decompresses unless it is told otherwise.
-  const own = context.args.command.name === 'compact' && { compression: context.config.get('store.compression') }
   // The limits on pins are meant for a server's clients, and must not end a long export.
   const pins = { pinMsMax: 0, pinBytesMax: 0 }
   try {
-    const store = await open(storePath(context.config, location), { ...options, ...mode, ...history, ...own, ...pins })
+    const store = await open(storePath(context.config, location), { ...options, ...mode, ...history, ...pins })
     if (isGuessed && history.historyMs === undefined) reportDroppedHistory(context.config, store)
     if (purpose !== 'read') beforeClose(store, () => reportQuota(context.config, dataBytesOf(store.stats())))
     return store
@@ -281,7 +279,8 @@ function reportQuota(config: Context['config'], storedBytes: number): void {
   const { storedBytesMax = 0 } = validOptions(storeRecord(config))
   if (storedBytesMax === 0 || storedBytes <= storedBytesMax) return
   const problem = `${config.get('persistence.mmap.data_dir')} exceeds its recorded quota of ${formatBytes(storedBytesMax)}`
-  const remedy = 'raise storedBytesMax (persistence.mmap.file_size_gb), or delete keys and run orbit compact'
+  const remedy =
+    'raise storedBytesMax (persistence.mmap.file_size_gb), or delete keys and run orbit compact --drop-history'
   warnOnce('ORBIT_QUOTA_EXCEEDED', `${problem}, so its program or server may refuse puts; ${remedy}`)
 }
 

@@ -350,7 +350,21 @@ export const schemas = {
   backupList: {
     name: 'backup list',
     where: 'standard output, one document',
-    fields: { target: text('The backup target.'), backups: list('The backups of each store, in order.', backupFields) },
+    fields: {
+      target: text('The backup target.'),
+      owner: optional(text('Id of the store that owns the target, if it has recorded one.')),
+      backups: list('The backups of each store, in order.', backupFields),
+    },
+  },
+  backupAdopt: {
+    name: 'backup adopt',
+    where: 'standard output, one document',
+    fields: {
+      target: text('The backup target.'),
+      owner: text('Id of the store that owns it now.'),
+      predecessors: list('The stores whose backups it deletes as they expire.', { store: text('Id of the store.') }),
+      revisionNext: optional(number('For an old copy: the revision from which its first shard continues.')),
+    },
   },
   backupVerify: {
     name: 'backup verify',

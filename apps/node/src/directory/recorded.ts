@@ -97,10 +97,3 @@ export function compressionWarning(config: Configuration, backend: string, path:
     ? `${path} is no longer compressed, and may exceed its quota; run orbit compact --compression zstd --data ${path}`
     : `${backend} does not use the store's zstd compression, so ${path} may be larger and exceed its quota`
 }
-
-/** What to say before a command drops all history, if the store's program has asked to keep some. */
-export function historyWarning(config: Configuration, command: string): string | undefined {
-  const names = Object.keys(storeRecord(config)?.options ?? {}).filter((name) => name.startsWith('history'))
-  if (names.length === 0) return undefined
-  return `${command} drops all history of ${config.get('persistence.mmap.data_dir')}, whatever its ${names.join(' and ')}`
-}

@@ -24,6 +24,8 @@ export interface NodeOptions {
   readonly env: Env
   /** What was found before the start. It has been logged, and stays in the status until the server stops. */
   readonly startWarnings?: readonly Warning[] | undefined
+  /** Whether the operator has asked for a new store with `--new`. */
+  readonly isNew?: boolean | undefined
   /**
    * Aborts a startup that is waiting, for example for the coordinator. A worker's signal also aborts if another worker
    * fails to start.

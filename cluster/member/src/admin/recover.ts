@@ -9,7 +9,7 @@
  * 2. Such a shard has a record before the cluster has one. Otherwise a node would create it empty.
  * 3. A shard that has yet to begin, because it is on standby or being restored, is left as it is.
  * 4. No shard is forced while one of its voters is alive and has not been heard.
- * 5. A shard that has gone back to old copies is forced too. Its nodes do that themselves where they can (gone-back.ts).
+ * 5. A shard that has gone back to old copies is forced too.
  */
 
 import { second } from '@orbitkv/base'
@@ -199,7 +199,7 @@ function shardsOf({ config, nodes }: Survey): number[] {
   return [...shards]
 }
 
-export function decide({ client, config, nodes, waiting }: Survey, id: number, hasNewSource: boolean): Decision {
+function decide({ client, config, nodes, waiting }: Survey, id: number, hasNewSource: boolean): Decision {
   const stored = client.metadata.get('shards', id)
   const replicas = nodes.flatMap((node) => node.replicas.get(id) ?? [])
   // If two elections share an epoch, the one with a leader wins, because a quorum has entered it.
@@ -224,10 +224,10 @@ export function decide({ client, config, nodes, waiting }: Survey, id: number, h
 }
 
 /** Finds a start for each shard that cannot elect a leader, and tells the caller. */
-export async function planForced(
+async function planForced(
   survey: Survey,
   decisions: readonly Decision[],
-  { sources, onForced, onLost }: Pick<RecoverOptions, 'sources' | 'onForced' | 'onLost'> = {},
+  { sources, onForced, onLost }: Pick<RecoverOptions, 'sources' | 'onForced' | 'onLost'>,
 ): Promise<{ starts: Map<Decision, ForcedStart>; lost: LostShard[] }> {
   const { client, nodes } = survey
   for (const [shard, source] of sources ?? []) {
@@ -269,7 +269,7 @@ export async function planForced(
  * Makes one copy the shard's only member, unless its voters can elect the best copy. Its first leader starts the new history that
  * the record names.
  */
-export async function force(
+async function force(
   { client, nodes }: Survey,
   decision: Decision,
   { plan, prepare }: ForcedStart,
@@ -298,13 +298,12 @@ export async function force(
     forcedAt: epoch,
     forcedRevision,
     ...(plan.source !== 'replica' && { forcedFrom: plan.source }),
-    ...(decision.isGoneBack && { wentBackTo: revision }),
   })
   return { id, action: actionOf[plan.source], nodes: [plan.node] }
 }
 
 /** Names the chosen node in the shard's record first, so that it keeps the replica that it makes. */
-export async function forceFromNew(survey: Survey, decision: Decision, start: ForcedStart): Promise<ShardRecovery> {
+async function forceFromNew(survey: Survey, decision: Decision, start: ForcedStart): Promise<ShardRecovery> {
   const { metadata } = survey.client
   const { id, stored = vacant } = decision
   const current = metadata.get('shards', id)
@@ -320,11 +319,10 @@ export async function forceFromNew(survey: Survey, decision: Decision, start: Fo
 async function writeRecord(
   client: ClusterClient,
   { id, stored, replicas }: Decision,
-  fence: Omit<Fence, 'election'> & Pick<ShardRecord, 'forcedFrom' | 'wentBackTo'>,
+  fence: Omit<Fence, 'election'> & Pick<ShardRecord, 'forcedFrom'>,
 ): Promise<void> {
   const learners = replicas.map(({ head }) => nodeOf(head.replica)).filter((node) => !voterNodes(fence).includes(node))
-  const unconfirmed = stored?.wentBackTo !== undefined && { wentBackTo: stored.wentBackTo }
-  const record = { ...unconfirmed, ...fence, election: client.newId(), leader: undefined, learners }
+  const record = { ...fence, election: client.newId(), leader: undefined, learners }
   if (!(await client.metadata.swap('shards', id, stored, record)))
     throw coordinatorErrors.contended({ key: `shards/${id}`, attempts: 1 })
 }

@@ -161,16 +161,7 @@ export function summarize(
     hasProblem ? 'degraded' : 'healthy',
     ...shards.map((shard) => shard.health),
   ])
-  const told = withBackups(client, shards, conditions)
-  return { health, unservedSlots, ...told, shards: told.shards.map((shard) => withLoss(client, shard)) }
-}
-
-/** The loss does not change the health, because the shard works. */
-function withLoss({ metadata }: ClusterClient, shard: ShardStatus): ShardStatus {
-  const revision = metadata.get('shards', shard.id)?.wentBackTo
-  if (revision === undefined) return shard
-  const loss = `it went back to an old copy at revision ${revision}; check the data, and then run orbit cluster confirm`
-  return { ...shard, problem: shard.problem === undefined ? loss : `${shard.problem}; ${loss}` }
+  return { health, unservedSlots, ...withBackups(client, shards, conditions) }
 }
 
 /** Backups do not change the health, because a rolling restart that repairs their settings waits for a healthy cluster. */

@@ -98,7 +98,11 @@ export class ClusterRestore {
       return { cluster: cluster.id, shards: [] }
     }
     // By now the new cluster may have backups of its own in the same repository.
-    const set = await pickSet(repository, this.#options.setId ?? this.#records.get('restore/agreement')?.set)
+    const set = await pickSet(
+      repository,
+      this.#options.setId ?? this.#records.get('restore/agreement')?.set,
+      this.#options.moment,
+    )
     checkSet(set, this.#options.moment, repository.where)
     await claimDirectory(disk, path)
     await makeDurableDirectory(disk, clusterPath(path))

@@ -12,7 +12,7 @@ import { get } from 'node:https'
 import { json } from 'node:stream/consumers'
 
 const { ORBIT_NODE_ID: pod, NAMESPACE, MACHINE, ZONE_LABEL, DRAIN_SECONDS } = process.env
-const { RESTORE_FROM, RESTORE_AT, RESTORE_STORE } = process.env
+const { RESTORE_FROM, RESTORE_AT, RESTORE_STORE, RESTORE_TAKE_OVER } = process.env
 const drainedMarker = '/data/drained'
 const requestMsMax = 10_000
 
@@ -32,6 +32,7 @@ async function start() {
 /** Every pod restores its own shards, and resumes if it is restarted. A cluster that has another origin is left alone. */
 async function restore() {
   const flags = [...(RESTORE_AT ? ['--at', RESTORE_AT] : []), ...(RESTORE_STORE ? ['--store', RESTORE_STORE] : [])]
+  if (RESTORE_TAKE_OVER) flags.push('--take-over')
   await orbit(['restore', '--cluster', '--from', RESTORE_FROM, ...flags], 'node.cluster_exists')
 }
 

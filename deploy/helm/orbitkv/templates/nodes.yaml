@@ -25,7 +25,7 @@ env:
   - { name: NAMESPACE, value: {{ .Release.Namespace | quote }} }
   - { name: ZONE_LABEL, value: {{ .Values.zones.label | quote }} }
   - { name: DRAIN_SECONDS, value: {{ int .Values.drainSeconds | quote }} }
-  {{- range $name, $field := dict "RESTORE_FROM" "from" "RESTORE_AT" "at" "RESTORE_STORE" "store" }}
+  {{- range $name, $field := dict "RESTORE_FROM" "from" "RESTORE_AT" "at" "RESTORE_STORE" "store" "RESTORE_TAKE_OVER" "takeOver" }}
   {{- with get ($.Values.restore | default dict) $field }}
   - { name: {{ $name }}, value: {{ quote . }} }
   {{- end }}

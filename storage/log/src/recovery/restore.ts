@@ -35,8 +35,6 @@ export interface RestoreStoreOptions {
   readonly timeMax?: number
   /** The revision from which the restored store continues. */
   readonly revisionNext: number
-  /** The highest revision in the original's backups. With it, the new history records its source. */
-  readonly revisionSeen?: number
 }
 
 export interface RestoredState {
@@ -72,9 +70,6 @@ export async function restoreStore(path: string, options: RestoreStoreOptions): 
     cause: 'restore',
     epoch: end.epoch,
     parent: { revision: end.revision, time: end.time },
-    ...(options.revisionSeen !== undefined && {
-      source: { storeId: options.storeId, revisionSeen: options.revisionSeen },
-    }),
   })
   await writeFile(disk, storeFilePath(path, 'log', number), first)
   await disk.syncDirectory(logDirectory)

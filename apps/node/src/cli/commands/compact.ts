@@ -1,10 +1,10 @@
-/** `orbit compact`: rewrites a data directory in key order, without garbage and by default without history. */
+/** `orbit compact`: rewrites a data directory in key order, without garbage. */
 
 import { formatBytes } from '@orbitkv/base'
 import { etcdShard } from '@orbitkv/routing'
 import { dataBytesOf } from '@orbitkv/store'
-import { historyWarning, optionsFromRecord } from '../../directory/recorded.ts'
 import { readDirectory, total } from '../../directory/stores.ts'
+import { cliErrors } from '../../errors.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { eachStore } from '../open-target.ts'
@@ -13,14 +13,15 @@ import { askOwner } from '../owner.ts'
 
 export async function compact(context: Context): Promise<number> {
   const { output, json } = context
-  const keepsHistory = context.args.on('keep-history')
+  const keepsHistory = !context.args.on('drop-history')
+  if (!keepsHistory && context.args.on('keep-history'))
+    throw cliErrors.flags_conflict({ first: '--drop-history', second: '--keep-history' })
   // An older owner would ignore an option and drop the history, but it refuses a job that it does not know.
   const job = keepsHistory ? 'compactKeepingHistory' : 'compact'
   checkOutdatedStore(context)
   const directory = await readDirectory(context.config)
   const { path } = directory
   const sizes = await eachStore(context, directory, 'change', async (store, { shard }) => {
-    if (shard === directory.stores[0].shard) warnOfLosses(context)
     const before = dataBytesOf(store.stats())
     // Keep the history of the etcd shard. Only a Compact request from an etcd client may discard it.
     await store.compact({ keepHistory: keepsHistory || shard === etcdShard })
@@ -30,12 +31,4 @@ export async function compact(context: Context): Promise<number> {
   if (json) await output.json({ path, bytesBefore, bytesAfter })
   else await output.lines([`${path}: ${formatBytes(bytesBefore)} before, ${formatBytes(bytesAfter)} after`])
   return exitCodes.ok.code
-}
-
-function warnOfLosses({ args, config, notes }: Context): void {
-  const isCompressed = optionsFromRecord(config).compression === 'zstd'
-  const ofCompression = 'the store uses compression, and compact decompresses it; to keep it, add --compression zstd'
-  const ofHistory = !args.on('keep-history') && historyWarning(config, 'compact')
-  for (const warning of [ofHistory && `${ofHistory}; to keep it, add --keep-history`, isCompressed && ofCompression])
-    if (warning) notes.line(`${notes.styles.bold('warning')}: ${warning}`)
 }

@@ -6,15 +6,16 @@ import { describeLoss, type Loss, pickSet } from '@orbitkv/restore'
 import { countUserKeys } from '@orbitkv/store'
 import { type Store, tiersOf } from 'orbitkv'
 import { storeOptions } from '../../config/store-options.ts'
-import { Repository } from '../../directory/backup/repository.ts'
+import { openColdTier, Repository } from '../../directory/backup/repository.ts'
 import { type RestoredStore, restoreSet } from '../../directory/backup/restore-set.ts'
-import { pathOf, type StoreLocation, total } from '../../directory/stores.ts'
+import { pathOf, readDirectory, type StoreLocation, total } from '../../directory/stores.ts'
 import { cliErrors } from '../../errors.ts'
 import { counted, thousands } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { eachStore, openFolder } from '../open-target.ts'
 import { byteProgress } from '../terminal/progress.ts'
+import { takeOver } from './backup/adopt.ts'
 import { timeText } from './backup/output.ts'
 import { clusterServeFlags } from './cluster/flags.ts'
 
@@ -33,6 +34,7 @@ export async function restore(context: Context): Promise<number> {
   const startedMs = clock.monotonic()
   const withheld = new WithheldObjects()
   const repository = await Repository.open(context, '--from', { isPatient: true, onWithheld: withheld.add })
+  const coldTier = await openColdTier(config, clock)
   const target = repository.where
   const progress = byteProgress(context, `restoring ${path}`)
   const open = (location: StoreLocation): Promise<Store> => openFolder(context, 'change', location)
@@ -40,22 +42,20 @@ export async function restore(context: Context): Promise<number> {
   const onLoss = (loss: Loss): number => losses.push(loss)
   const warnings: string[] = []
   const onWarning = (warning: string): number => warnings.push(warning)
-  const stores = await pickSet(repository, args.text('store'), { moment, sequence })
-    .then((set) =>
-      restoreSet({
-        repository,
-        set,
-        moment,
-        sequence,
-        path,
-        clock,
-        open,
-        onLoss,
-        onWarning,
-        progress: progress.update,
-      }),
-    )
-    .finally(() => repository.close())
+  const stores = await pickSet(repository, args.text('store'), moment)
+    .then(async (set) => {
+      const options = { repository, set, moment, sequence, path, clock, coldTier, open, onLoss, onWarning }
+      const restored = await restoreSet({ ...options, progress: progress.update })
+      if (args.on('take-over')) {
+        const { sharded } = await readDirectory(config)
+        await takeOver(repository, sharded?.nodeId ?? restored[0].storeId, set.id)
+      }
+      return restored
+    })
+    .finally(() => {
+      coldTier?.close()
+      repository.close()
+    })
   progress.finish()
   warnings.push(...withheld.warnings)
   for (const line of [...losses.map(describeLoss), ...warnings]) context.progress.write(`${line}\n`)
@@ -122,7 +122,9 @@ function momentOf(given: string | undefined): Moment {
   if (given === undefined) return undefined
   if (/^\d{1,15}$/.test(given)) return { revision: Number(given) }
   const isTime = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d{1,3})?)?(Z|[+-]\d\d:\d\d)$/.test(given)
-  const time = isTime ? Date.parse(given) : Number.NaN
+  // `Date.parse` takes 31 February for a day in March.
+  const date = given.slice(0, 10)
+  const time = isTime && new Date(date).toJSON()?.startsWith(date) ? Date.parse(given) : Number.NaN
   if (Number.isNaN(time)) throw cliErrors.bad_moment({ given })
   return { time }
 }

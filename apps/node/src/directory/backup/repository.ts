@@ -1,13 +1,14 @@
 /** Opens the backup target that the command line or the configuration names, with its encryption key. */
 
 import { type BackupConfig, type BackupRepositoryOptions, backupConfig, parseKey } from '@orbitkv/backup'
-import { openObjects } from '@orbitkv/objects'
+import type { FilesHold } from '@orbitkv/engine'
+import { type ObjectStore, openObjects } from '@orbitkv/objects'
 import { BackupTarget } from '@orbitkv/restore'
 import { type Clock, type Disk, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { backupSettings } from '../../config/keys.ts'
 import type { Configuration, Env } from '../../config/load.ts'
 import { readOperatorFile, whyUnreadable } from '../../config/operator-file.ts'
-import { s3Options } from '../../config/store-options.ts'
+import { s3Options, storeOptions } from '../../config/store-options.ts'
 import { cliErrors } from '../../errors.ts'
 
 export interface RepositoryOptions {
@@ -39,6 +40,13 @@ export class Repository extends BackupTarget {
   }
 }
 
+/** Opens the configured cold tier, if there is one. It makes no request. */
+export async function openColdTier(config: Configuration, clock: Clock): Promise<ObjectStore | undefined> {
+  const { coldTarget = '', s3 = {} } = storeOptions(config).tiering ?? {}
+  if (coldTarget === '') return undefined
+  return openObjects(coldTarget, { disk: realDisk(), clock, randomUint32: realRandomUint32, s3 })
+}
+
 export function scheduleConfig(config: Configuration): BackupConfig {
   return backupConfig.parse(backupSettings(config.get))
 }
@@ -55,4 +63,10 @@ export function readKey(config: Configuration, env: Env): Uint8Array | undefined
     throw cliErrors.file_missing({ file: path, reason: whyUnreadable(error) }, error)
   }
   return parseKey(text)
+}
+
+export async function storeIdOf(store: { holdFiles(): Promise<FilesHold> }): Promise<string> {
+  const hold = await store.holdFiles()
+  await hold.release()
+  return hold.storeId
 }

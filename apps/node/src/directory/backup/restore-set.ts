@@ -5,7 +5,7 @@
  */
 
 import { rm } from 'node:fs/promises'
-import { type RestoreReport, releaseDirectory, withCompleteBackup } from '@orbitkv/backup'
+import { type RestoreOptions, type RestoreReport, releaseDirectory, withCompleteBackup } from '@orbitkv/backup'
 import { type Loss, type RestoreSource, resolveSetMoment, restoreDirectory } from '@orbitkv/restore'
 import { SlotMap } from '@orbitkv/routing'
 import { type Clock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
@@ -18,6 +18,7 @@ export interface RestoreSetOptions extends RestoreSource {
   readonly sequence?: number | undefined
   readonly path: string
   readonly clock: Clock
+  readonly coldTier?: RestoreOptions['coldTier']
   readonly open: (location: StoreLocation) => Promise<Store>
   readonly progress: (bytesDone: number, bytesTotal: number) => void
   readonly onLoss?: (loss: Loss) => void
@@ -27,10 +28,10 @@ export interface RestoreSetOptions extends RestoreSource {
 export type RestoredStore = StoreLocation & RestoreReport
 
 export async function restoreSet(options: RestoreSetOptions): Promise<RestoredStore[]> {
-  const { path, clock } = options
+  const { path, clock, coldTier } = options
   const disk = realDisk()
   const remove = (directory: string): Promise<void> => rm(directory, { recursive: true, force: true })
-  const machine = { disk, clock, randomUint32: realRandomUint32, remove }
+  const machine = { disk, clock, randomUint32: realRandomUint32, remove, coldTier }
   const moment = await resolveSetMoment(options, options.sequence, (warning) => options.onWarning?.(warning))
   const { stores, losses, warnings, slots } = await restoreDirectory({ ...options, moment, machine }).catch(
     async (error: unknown) => {

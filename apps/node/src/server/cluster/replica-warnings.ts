@@ -1,7 +1,7 @@
 /** A node's warnings about replicas: old copies, those that it has set aside, and those that the cluster could keep but does not. */
 
 import { readdir } from 'node:fs/promises'
-import { type ClusterClient, fewerReplicasText, goneBackText } from '@orbitkv/cluster'
+import { fewerReplicasText } from '@orbitkv/cluster'
 import type { Warning } from '../monitoring/warnings.ts'
 
 /** `path` is the node's directory. The disk's own checks report it if that cannot be read. */
@@ -20,9 +20,4 @@ export function fewReplicaWarnings(counts: Record<'kept' | 'wanted' | 'nodes', n
   const { kept, wanted, nodes } = counts
   const possible = Math.min(wanted, nodes)
   return possible > kept ? [{ kind: 'few-replicas', text: fewerReplicasText(kept, wanted, possible) }] : []
-}
-
-export function goneBackWarnings(client: ClusterClient): Warning[] {
-  const text = goneBackText(client)
-  return text === undefined ? [] : [{ kind: 'gone-back', text }]
 }

@@ -4,10 +4,9 @@
  */
 
 import { randomUUID } from 'node:crypto'
-import { existsSync } from 'node:fs'
-import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import type { SetMember } from '@orbitkv/backup'
+import { assertNotBehind, isKeyError, type SetMember } from '@orbitkv/backup'
+import { hasCode, OrbitError, second } from '@orbitkv/base'
 import { counter, type Family, gauge } from '@orbitkv/metrics'
 import {
   BackupService,
@@ -21,16 +20,19 @@ import { etcdShard } from '@orbitkv/routing'
 import { everyAsync, realDisk } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import { etcdDirectory } from '../../config/etcd-keys.ts'
+import { thresholdPath } from '../../config/monitoring-keys.ts'
 import { stateOf } from '../../config/operator-file.ts'
-import { Repository, readKey, scheduleConfig } from '../../directory/backup/repository.ts'
+import { Repository, readKey, scheduleConfig, storeIdOf } from '../../directory/backup/repository.ts'
 import { configuredOptions } from '../../directory/recorded.ts'
 import { shardName } from '../../directory/sharded.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { jobs } from '../jobs.ts'
-import { nodeWarnings } from '../monitoring/warnings.ts'
+import { nodeWarnings, type Warning } from '../monitoring/warnings.ts'
 
 const lastArchiveMsMin = 5000
+const startCheckMsMax = 10 * second
+const refusals = ['backup.not_owner', 'backup.other_key', 'backup.behind']
 const keyReplaced =
   'backup.key_file no longer holds the key that encrypts the backups; put that key back, or restart with a new backup.target'
 
@@ -42,15 +44,15 @@ export async function start(worker: WorkerContext): Promise<Component> {
   }
   const repository = await Repository.open(worker, '--to')
   worker.onStop(() => repository.close())
+  const isCreated = worker.isNew === true && host.shards.every(({ store }) => store.owner.revision === 0)
+  if (worker.layout.kind !== 'cluster' && !isCreated) await checkTarget(worker, repository)
   if (config.get('backup.key_file') !== '') await watchKey(worker, repository)
   /** The latest service of each shard that this worker has led. */
   const services = new Map<number, BackupService>()
-  const text = 'a copy of this store has written to its backup target; stop that copy, and see the log'
-  worker
-    .shared(nodeWarnings)
-    .sources.push(async () =>
-      [...services.values()].some(({ schedule }) => schedule.hasRival) ? [{ kind: 'other-writer', text }] : [],
-    )
+  worker.shared(nodeWarnings).sources.push(async () => warningsOf(worker, [...services.values()]))
+  const { keep, fullEvery } = scheduleConfig(config)
+  // A missing line must not shorten the retention that the target has recorded.
+  const policy = { fullEvery, keep: config.effective('backup.keep').origin.kind === 'default' ? undefined : keep }
   const startService = (shard: Shard): BackupService => {
     const directory = directoryOf(worker, shard.id)
     const service = new BackupService(shard, {
@@ -62,6 +64,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
       settings: configuredOptions(config),
       disk: realDisk(),
       logger,
+      claim: async () => repository.ownership.claim(await setOf(worker), policy, keep),
       member: async (storeId) =>
         directory === '' ? undefined : memberOf(worker, { shard: shard.id, directory, storeId }),
     })
@@ -85,11 +88,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
     target: repository.where,
     stores: await backUpAll(worker.router, existing(), { id: randomUUID(), kind }),
   })
-  if (worker.index === 0) {
-    logger.tell('info', 'backups', { to: repository.where })
-    if (node === undefined && hasUnservedEtcdData(worker))
-      logger.tell('warn', 'the etcd data is not backed up while etcd.port is off')
-  }
+  if (worker.index === 0) logger.tell('info', 'backups', { to: repository.where })
   return {
     async drain(deadlineMs) {
       lastArchiveMs = deadlineMs
@@ -100,6 +99,45 @@ export async function start(worker: WorkerContext): Promise<Component> {
         logs(),
       ),
   }
+}
+
+/**
+ * A server does not start if the target would refuse its backups, since it is then a copy or has the wrong settings. A target that
+ * fails or is slow stops no start. A node of a cluster always starts, because its peers decide whether its data is current.
+ */
+async function checkTarget(worker: WorkerContext, repository: Repository): Promise<void> {
+  const check = async (): Promise<void> => {
+    await repository.ownership.check(await setOf(worker))
+    await Promise.all(
+      worker.host.shards.map(async ({ id, store }) => {
+        const hold = await store.holdFiles()
+        await assertNotBehind(repository.at(directoryOf(worker, id)), realDisk(), hold).finally(() => hold.release())
+      }),
+    )
+  }
+  const { promise, resolve, reject } = Promise.withResolvers<void>()
+  const timer = worker.clock.after(startCheckMsMax, resolve)
+  check().then(resolve, (error: unknown) =>
+    error instanceof OrbitError && !isRefusal(error) ? resolve() : reject(error),
+  )
+  await promise.finally(() => timer.cancel())
+}
+
+function isRefusal(error: unknown): boolean {
+  return isKeyError(error) || refusals.some((code) => hasCode(error, code))
+}
+
+/** A refusal lasts until an operator acts, so it is reported at once. Any other failure may pass. */
+function warningsOf({ config, clock }: WorkerContext, services: readonly BackupService[]): Warning[] {
+  const failing = services.filter(({ shard, schedule }) => !shard.signal.aborted && schedule.failingSince !== undefined)
+  const ageMsMax = Number(config.get(thresholdPath('backup_age')))
+  if (failing.some(({ schedule }) => isRefusal(schedule.lastError))) {
+    const text = 'the backup target refuses the backups of this store; the log says why, and what to do'
+    return [{ kind: 'backups-failing', text }]
+  }
+  return failing.some(({ schedule }) => clock.monotonic() - schedule.failingSince! >= ageMsMax)
+    ? [{ kind: 'backups-failing', text: 'backups keep failing, so new writes are not protected; the log says why' }]
+    : []
 }
 
 /** The key is read only at the start, so once its file has another, this process may hold the last copy. */
@@ -121,10 +159,6 @@ async function watchKey(worker: WorkerContext, repository: Repository): Promise<
   worker.onStop(() => timer.cancel())
 }
 
-function hasUnservedEtcdData({ config }: WorkerContext): boolean {
-  return config.get('etcd.port') < 0 && existsSync(join(config.get('persistence.mmap.data_dir'), etcdDirectory))
-}
-
 function directoryOf({ layout }: WorkerContext, shard: number): string {
   if (shard === etcdShard) return etcdDirectory
   return layout.kind === 'single' ? '' : shardName(shard)
@@ -139,9 +173,13 @@ async function memberOf(worker: WorkerContext, store: Omit<SetMember, 'set'>): P
 async function setOf(worker: WorkerContext): Promise<string> {
   const { layout, host } = worker
   if (layout.kind !== 'single') return clusterOf(worker)?.id ?? layout.nodeId
-  const hold = await host.shard(0)!.store.holdFiles()
-  await hold.release()
-  return hold.storeId
+  const known = worker.shared(singleStore)
+  known.id ??= await storeIdOf(host.shard(0)!.store)
+  return known.id
+}
+
+function singleStore(): { id?: string } {
+  return {}
 }
 
 /**

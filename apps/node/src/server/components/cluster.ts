@@ -27,7 +27,7 @@ import { renewClusterCertificates } from '../cluster/certificates.ts'
 import { clientOptions, configuredPeers } from '../cluster/connect.ts'
 import { clusterHandle } from '../cluster/handle.ts'
 import { clusterMetrics } from '../cluster/metrics.ts'
-import { fewReplicaWarnings, goneBackWarnings, keptReplicaWarnings } from '../cluster/replica-warnings.ts'
+import { fewReplicaWarnings, keptReplicaWarnings } from '../cluster/replica-warnings.ts'
 import { findSeed } from '../cluster/seed.ts'
 import type { Component, WorkerContext, WorkerShare } from '../component.ts'
 import { httpExtensions } from '../http-extensions.ts'
@@ -83,7 +83,7 @@ function watchReplicas(worker: WorkerContext, { client }: ClusterNode, path: str
   worker.shared(nodeWarnings).sources.push(async () => {
     const nodes = [...client.metadata.all('nodes').values()].filter(({ state, lost }) => state === 'active' && !lost)
     const counts = { kept: client.config.replicas, wanted: worker.config.get('cluster.replicas'), nodes: nodes.length }
-    return [...fewReplicaWarnings(counts), ...goneBackWarnings(client), ...(await keptReplicaWarnings(path))]
+    return [...fewReplicaWarnings(counts), ...(await keptReplicaWarnings(path))]
   })
 }
 

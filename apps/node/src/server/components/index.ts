@@ -1,5 +1,8 @@
 /** The features of a server in start order. A disabled one is never loaded. */
 
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { etcdDirectory } from '../../config/etcd-keys.ts'
 import type { Configuration, Env } from '../../config/load.ts'
 import { hasCollector } from '../../config/monitoring-keys.ts'
 import type { ComponentModule } from '../component.ts'
@@ -33,8 +36,16 @@ export function loadComponents(config: Configuration, env: Env): Promise<Compone
     config.get('orders.file') !== '' && import('./orders.ts'),
     config.get('http.port') >= 0 && import('./http.ts'),
     config.get('etcd.port') >= 0 && import('./etcd.ts'),
+    hasIdleEtcdStore(config) && import('./etcd.ts').then(({ serviceShards }) => ({ serviceShards, start: () => ({}) })),
     import('../verdict/watch.ts'),
     import('./settings-record.ts'),
   ]
   return Promise.all(modules.filter((module) => module !== false))
+}
+
+/** A server's backups hold the data of the etcd API even while its port is off, so that store is opened without the API. */
+function hasIdleEtcdStore(config: Configuration): boolean {
+  const isAlone = config.get('cluster.coordinator') === '' && config.get('persistence.backend') !== 'memory'
+  const path = join(config.get('persistence.mmap.data_dir'), etcdDirectory)
+  return isAlone && config.get('backup.target') !== '' && config.get('etcd.port') < 0 && existsSync(path)
 }

@@ -23,6 +23,7 @@ export interface ThreadSetup extends WorkerSetup {
   readonly configFile: string | undefined
   readonly env: Env
   readonly startWarnings: WorkerOptions['startWarnings']
+  readonly isNew: WorkerOptions['isNew']
   readonly control: MessagePort
 }
 
@@ -46,7 +47,7 @@ export function spawnWorker(
   setup: WorkerSetup,
   transfer: readonly Transferable[],
 ): WorkerControl {
-  const { config, clock, env, signal, startWarnings } = options
+  const { config, clock, env, signal, startWarnings, isNew } = options
   const { port1, port2: control } = new MessageChannel()
   const channel = channelOver<ControlRequest, unknown>(port1, options.nodeMetrics)
   const values = [...config.values].map(([path, { value, origin }]) => [path, value, origin] as const)
@@ -56,6 +57,7 @@ export function spawnWorker(
     configFile: config.file,
     env,
     startWarnings,
+    isNew,
     control,
   }
   const file = new URL(import.meta.url.endsWith('.ts') ? './thread.ts' : './thread.js', import.meta.url)

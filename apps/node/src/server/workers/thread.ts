@@ -19,6 +19,7 @@ const options: WorkerOptions = {
   config: configurationOf(setup),
   env: setup.env,
   startWarnings: setup.startWarnings,
+  isNew: setup.isNew,
   clock: realClock,
   network: realNetwork,
   logger: makeRemoteLogger(

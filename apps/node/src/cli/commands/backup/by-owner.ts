@@ -16,7 +16,7 @@ export async function backUpByOwner(context: Context, repository: Repository, re
   const key = readKey(config, env)
   const { storeId, sequence, because } = await askOwner<Backup>(context, refusal, 'backup', {
     target: resolvePath(realDisk(), config.get('backup.target')),
-    kind: args.on('full') ? 'full' : 'incremental',
+    kind: args.on('full') ? 'full' : undefined,
     bytesPerSecond: config.get('backup.bytes_per_second'),
     key: key && Buffer.from(key).toString('hex'),
     s3: s3Options(config),

@@ -26,18 +26,21 @@ const storeFlag: Flag = {
   name: 'store',
   kind: 'text',
   value: 'ID',
-  help: 'The store, sharded directory or cluster to use if the target has several; see `orbit backup list`.',
+  help: 'The store, sharded directory or cluster to use instead of the owner of the target; see `orbit backup list`.',
 }
 
 export const backupCommand: Command = {
   name: 'backup',
   summary: 'create, list, verify or prune backups',
   description: [
-    '`now` backs up every shard of a data directory: in full the first time, then incrementally. With --url, a running server or cluster backs itself up to its own backup.target.',
+    '`now` backs up every shard of a data directory: in full the first time and once a week, and otherwise incrementally. With --url, a running server or cluster backs itself up to its own backup.target.',
     '`list` shows the backups, `verify` checks that each one can be restored, cold objects included, and `prune` deletes those that no point within --keep needs.',
+    'A target has one owner, and refuses the backups of any other store. `adopt` makes the data directory, or the store that --store names, the owner. The backups of the other stores then expire with its own. If the directory is an old copy, `adopt` gives up the writes that it lacks.',
     'With a key, objects are encrypted (AES-256-GCM) before upload. They cannot be restored without it.',
   ],
-  operands: [{ name: 'ACTION', help: 'Default: now.', required: false, choices: ['now', 'list', 'verify', 'prune'] }],
+  operands: [
+    { name: 'ACTION', help: 'Default: now.', required: false, choices: ['now', 'list', 'verify', 'prune', 'adopt'] },
+  ],
   flags: [
     dataFlag,
     {
@@ -57,9 +60,9 @@ export const backupCommand: Command = {
       name: 'keep',
       kind: 'duration',
       value: 'TIME',
-      default: '30d',
+      default: 'the period that the server has recorded in the target',
       configKey: 'backup.keep',
-      help: 'Retention period for `prune`.',
+      help: 'Retention period for `prune`, counted back from the newest backup.',
     },
     keyFileFlag,
     storeFlag,
@@ -101,6 +104,11 @@ export const restoreCommand: Command = {
       kind: 'count',
       value: 'NUMBER',
       help: 'A backup of a single store, by its number in `orbit backup list`.',
+    },
+    {
+      name: 'take-over',
+      kind: 'switch',
+      help: 'Make the restored store the owner of the target, so that it can back up there. The original no longer can, so leave this out for a rehearsal.',
     },
     { name: 'cluster', kind: 'switch', help: "Restore this node's part of a new cluster." },
     ...clusterServeFlags,

@@ -1,11 +1,12 @@
 /** `orbit backup now`: backs up a data directory, or asks a running server to back itself up. */
 
 import { access, constants } from 'node:fs/promises'
-import { backUp, backupErrors } from '@orbitkv/backup'
+import { assertNotBehind, backUp, backupErrors } from '@orbitkv/backup'
 import { formatBytes, hasCode } from '@orbitkv/base'
 import { describeBackup, holdShard, type StoreBackup } from '@orbitkv/restore'
 import { realDisk } from '@orbitkv/runtime'
-import type { Repository } from '../../../directory/backup/repository.ts'
+import { type Repository, storeIdOf } from '../../../directory/backup/repository.ts'
+import { isClusterNode, nodeDirectoryError } from '../../../directory/cluster.ts'
 import { storeRecord, validOptions } from '../../../directory/recorded.ts'
 import { pathOf, readDirectory, total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
@@ -14,7 +15,6 @@ import { thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { stoppedError } from '../../interrupts.ts'
 import { eachStore } from '../../open-target.ts'
-import { checkOutdatedStore } from '../../outdated-store.ts'
 import { runServerJob } from '../../server-job.ts'
 import { byteProgress } from '../../terminal/progress.ts'
 import { backupDocument } from './output.ts'
@@ -22,16 +22,26 @@ import { backupDocument } from './output.ts'
 export async function backUpDirectory(context: Context, repository: Repository): Promise<BackupResult> {
   const { args, config, clock, interrupts } = context
   const rate = config.effective('backup.bytes_per_second')
-  checkOutdatedStore(context)
+  const data = config.get('persistence.mmap.data_dir')
+  // Any standalone store in it is the one from before the cluster.
+  if (isClusterNode(data)) throw nodeDirectoryError({ path: data })
   const directory = await readDirectory(config)
   const { path, sharded } = directory
   let set = sharded?.nodeId
+  let claimed: Promise<unknown> | undefined
   const purpose = (await isWritable(path)) ? 'change' : 'read'
+  // An old copy may be behind in one shard only, and must write to none.
+  if (directory.stores.length > 1) {
+    await eachStore(context, directory, purpose, async (store, location) => {
+      const hold = await store.holdFiles()
+      await assertNotBehind(repository.at(location.directory), realDisk(), hold).finally(() => hold.release())
+    })
+  }
   const stores = await eachStore(context, directory, purpose, async (store, location) => {
-    const hold = await store.holdFiles()
-    await hold.release()
-    const { storeId } = hold
+    const storeId = await storeIdOf(store)
     set ??= storeId
+    const claim = (): Promise<unknown> => (claimed ??= repository.ownership.claim(set!))
+    if (location.directory !== '') await claim()
     const slots = sharded && { slots: sharded.slots.toJSON() }
     if (location.directory !== '') await repository.top.writeMember({ set, ...location, storeId, ...slots })
     const progress = byteProgress(context, `backing up ${store.path}`)
@@ -41,7 +51,8 @@ export async function backUpDirectory(context: Context, repository: Repository):
       vault: repository.at(location.directory),
       disk: realDisk(),
       clock,
-      kind: args.on('full') ? 'full' : 'incremental',
+      claim,
+      kind: args.on('full') ? 'full' : undefined,
       settings: validOptions(storeRecord(config)),
       // Ignore the default rate limit. It protects a server's clients, and this process has none.
       bytesPerSecond: rate.origin.kind === 'default' ? 0 : Number(rate.value),

@@ -10,14 +10,16 @@ import {
   ClusterRestore,
   describeLoss,
   type Loss,
+  pickSet,
   type RestoredShardOptions,
+  resolveSetMoment,
 } from '@orbitkv/restore'
 import { etcdShard } from '@orbitkv/routing'
 import { realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { tierErrors } from '@orbitkv/tiering'
 import { open, type Store, tiersOf } from 'orbitkv'
 import { storeOptions } from '../../../config/store-options.ts'
-import { Repository } from '../../../directory/backup/repository.ts'
+import { openColdTier, Repository } from '../../../directory/backup/repository.ts'
 import { total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
 import { clientOptions } from '../../../server/cluster/connect.ts'
@@ -25,6 +27,7 @@ import { shareOfMachine } from '../../../server/components/shards.ts'
 import { counted, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
+import { takeOver } from './adopt.ts'
 import { verifyCold } from './verify.ts'
 
 const coldProbesMax = 3
@@ -44,8 +47,10 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
   const withheld = new WithheldObjects()
   const repository = await Repository.open(context, '--from', { isPatient: true, onWithheld: withheld.add })
   const { coordinator } = await clientOptions(config, clock, endpoints)
+  const coldTier = await openColdTier(config, clock)
   const restore = new ClusterRestore({
     repository,
+    coldTier,
     moment,
     path,
     coordinator,
@@ -71,7 +76,26 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
     },
     report: (state) => progress.write(`${progressLine(state)}\n`),
   })
-  const { cluster, shards, ...restored } = await restore.run().finally(() => {
+  const run = async (): ReturnType<typeof restore.run> => {
+    // It refuses a time that the backups do not cover.
+    if (moment !== undefined && 'time' in moment)
+      await resolveSetMoment(
+        { repository, set: await pickSet(repository, args.text('store'), moment), moment },
+        undefined,
+        () => {},
+      )
+    const result = await restore.run()
+    // A node may repeat the command at each start, long after another cluster has taken the target over.
+    if (
+      args.on('take-over') &&
+      result.shards.length > 0 &&
+      (await repository.ownership.read())?.owner !== result.cluster
+    )
+      await takeOver(repository, result.cluster, (await pickSet(repository, args.text('store'), moment)).id)
+    return result
+  }
+  const { cluster, shards, ...restored } = await run().finally(() => {
+    coldTier?.close()
     coordinator.close()
     repository.close()
   })

@@ -2,7 +2,15 @@
 
 import { divergenceOf, findOverdue, isComplete, type LogPart, type Manifest, type Overdue } from '@orbitkv/backup'
 import { formatBytes } from '@orbitkv/base'
-import { type BackupSet, listSets, pickSet, pruneSet } from '@orbitkv/restore'
+import {
+  type BackupSet,
+  chainsMinOf,
+  keepFromIn,
+  listSets,
+  pickSet,
+  prunePredecessors,
+  pruneSet,
+} from '@orbitkv/restore'
 import { Repository } from '../../../directory/backup/repository.ts'
 import { total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
@@ -11,6 +19,7 @@ import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { serverUnlessLocal } from '../../open-target.ts'
 import { ownNodeUrl, ownUrlAfter } from '../../own-server.ts'
+import { adopt } from './adopt.ts'
 import { backUpByOwner } from './by-owner.ts'
 import { backUpDirectory, backUpServer, printResult } from './now.ts'
 import { backupDocument, timeText } from './output.ts'
@@ -18,7 +27,7 @@ import { verify } from './verify.ts'
 
 type Action = (context: Context, repository: Repository) => Promise<number>
 
-const actions: Readonly<Record<string, Action>> = { now, list, verify, prune }
+const actions: Readonly<Record<string, Action>> = { now, list, verify, prune, adopt }
 
 export async function backup(context: Context): Promise<number> {
   const { args } = context
@@ -58,6 +67,7 @@ async function list({ output, notes, json, args }: Context, repository: Reposito
   const documents: object[] = []
   const lines: string[] = []
   const changes: string[] = []
+  const owner = (await repository.ownership.read())?.owner
   const unreadable = sets.flatMap((set) => set.unreadable)
   for (const { set, directory, storeId } of sets.flatMap(({ members }) => members)) {
     const { manifests, unreadable: own, parts = [] } = await repository.at(directory).history(storeId)
@@ -65,10 +75,14 @@ async function list({ output, notes, json, args }: Context, repository: Reposito
     const name = directory === '' ? `store ${set}` : `store ${set}, ${directory} (${storeId})`
     const title = output.styles.bold(name)
     documents.push(...manifests.map((manifest) => backupDocument(directory, manifest)))
-    lines.push(`${title}, ${counted(manifests.filter(isComplete).length, 'backup')}`, ...tableOf(manifests, parts))
+    const role = sets.length > 1 && set === owner ? ', the owner' : ''
+    lines.push(
+      `${title}, ${counted(manifests.filter(isComplete).length, 'backup')}${role}`,
+      ...tableOf(manifests, parts),
+    )
     changes.push(...changesOf(manifests).map((change) => `${name}: ${change}`))
   }
-  if (json) await output.json({ target: repository.where, backups: documents })
+  if (json) await output.json({ target: repository.where, owner, backups: documents })
   else await output.lines(documents.length + unreadable.length === 0 ? [`no backups in ${repository.where}`] : lines)
   if (!json) for (const change of changes) notes.line(change)
   if (unreadable.length > 0) throw unreadable[0].error
@@ -101,18 +115,20 @@ function changesOf(manifests: readonly Manifest[]): string[] {
 async function prune(context: Context, repository: Repository): Promise<number> {
   const { output, json, args, config, clock, interrupts } = context
   const set = await pickSet(repository, args.text('store'))
-  const reports = await pruneSet(repository, set, {
-    clock,
-    keepMs: config.get('backup.keep'),
-    signal: interrupts.signal,
-  })
+  const record = await repository.ownership.read()
+  const keepMs = config.effective('backup.keep').origin.kind === 'default' ? record?.keep : config.get('backup.keep')
+  if (keepMs === undefined) throw cliErrors.no_retention({ target: repository.where })
+  const options = { clock, keepMs, signal: interrupts.signal }
+  const keepFrom = await keepFromIn(repository, set, options)
+  const reports = await pruneSet(repository, set, { ...options, keepFrom, chainsMin: chainsMinOf(record, keepMs) })
+  if (record?.owner === set.id) reports.push(...(await prunePredecessors(repository, record, options)))
   const backupsRemoved = total(reports, 'backupsRemoved')
   const piecesRemoved = total(reports, 'piecesRemoved')
   const backupsKept = total(reports, 'backupsKept')
   const backupsRetained = total(reports, 'backupsRetained')
   const piecesRetained = total(reports, 'piecesRetained')
   const retained = backupsRetained + piecesRetained > 0 ? { backupsRetained, piecesRetained } : undefined
-  const reasons = backupsRetained > 0 || interrupts.signal.aborted ? [] : await reasonsToKeep(context, repository, set)
+  const reasons = backupsRetained > 0 || interrupts.signal.aborted ? [] : await reasonsToKeep(repository, set, keepFrom)
   for (const reason of reasons) context.notes.line(reason)
   if (json)
     await output.json({
@@ -138,13 +154,12 @@ async function prune(context: Context, repository: Repository): Promise<number> 
 }
 
 const overdueReasons: Readonly<Record<Overdue['successor'], string>> = {
-  none: "all later backups build on them; run `orbit backup --full` regularly, or pass kind: 'full' to store.backup",
+  none: 'all later backups build on them; run `orbit backup --full`, or leave out the kind of store.backup',
   young: 'later backups build on them; a prune removes them once the next full backup is older than --keep',
   unfit: 'a restore still needs them; run `orbit backup verify`, and `orbit backup --full` if it finds damage',
 }
 
-async function reasonsToKeep({ clock, config }: Context, repository: Repository, set: BackupSet): Promise<string[]> {
-  const keepFrom = clock.now() - config.get('backup.keep')
+async function reasonsToKeep(repository: Repository, set: BackupSet, keepFrom: number): Promise<string[]> {
   const overdue: Overdue[] = []
   for (const { directory, storeId } of set.members) {
     const found = await findOverdue(repository.at(directory), storeId, keepFrom)

@@ -3,15 +3,14 @@
  * restored.
  */
 
-import type { BackupFault } from '@orbitkv/backup'
+import { type BackupFault, markDamaged } from '@orbitkv/backup'
 import { formatBytes } from '@orbitkv/base'
 import type { HeldColdObject } from '@orbitkv/engine'
-import { openObjects, waitingOutFailures } from '@orbitkv/objects'
+import { waitingOutFailures } from '@orbitkv/objects'
 import { describeLoss, pickSet, type RestorePoint, verifySet } from '@orbitkv/restore'
-import { realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import { realRandomUint32 } from '@orbitkv/runtime'
 import { checkColdObjects } from '@orbitkv/tiering'
-import { storeOptions } from '../../../config/store-options.ts'
-import { type Repository, scheduleConfig } from '../../../directory/backup/repository.ts'
+import { openColdTier, type Repository, scheduleConfig } from '../../../directory/backup/repository.ts'
 import { total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
 import { counted } from '../../../text.ts'
@@ -22,12 +21,13 @@ import { byteProgress } from '../../terminal/progress.ts'
 export async function verify(context: Context, repository: Repository): Promise<number> {
   const { output, json, args } = context
   const target = repository.where
-  const set = await pickSet(repository, args.text('store'), {})
+  const set = await pickSet(repository, args.text('store'))
   // Shards archive their logs at different moments, so the newest transactions of a running server are incomplete.
   const lagMs = 2 * scheduleConfig(context.config).archiveEvery
   const startProgress = (where: string) => byteProgress(context, `checking ${where}`)
   const verified = await verifySet(repository, set, startProgress, context.clock.now() - lagMs, lagMs)
   const { reports, points, losses = [], warnings = [] } = verified
+  for (const { directory, damaged } of reports) await markDamaged(repository.at(directory), damaged)
   const coldObjects = new Map(reports.flatMap((report) => report.coldObjects.map((object) => [object.id, object])))
   const cold = await verifyCold(context, [...coldObjects.values()])
   const faults = [...verified.faults, ...cold.faults]
@@ -94,12 +94,11 @@ export async function verifyCold(
   objects: readonly HeldColdObject[],
 ): Promise<{ faults: BackupFault[]; unchecked: string[] }> {
   if (objects.length === 0) return { faults: [], unchecked: [] }
-  const { coldTarget = '', s3 = {} } = storeOptions(config).tiering ?? {}
-  if (coldTarget === '') {
+  const bucket = await openColdTier(config, clock)
+  if (bucket === undefined) {
     return { faults: [], unchecked: [`${counted(objects.length, 'cold object')}: data_tiering.cold_bucket is not set`] }
   }
   const parts = { clock, randomUint32: realRandomUint32 }
-  const bucket = await openObjects(coldTarget, { disk: realDisk(), ...parts, s3 })
   const faults = await checkColdObjects(waitingOutFailures(bucket, parts), objects).finally(() => bucket.close())
   return { faults: faults.map((fault) => ({ ...fault, file: '' })), unchecked: [] }
 }

@@ -16,7 +16,6 @@ export const clusterCommand: Command = {
     '`split` gives half the load or data of a shard to a new one; by default it picks the busiest shard, or else the largest. `rebalance` splits until every worker can lead a shard, and waits for replicas to move. Both show the load of each shard, and hot keys.',
     "`transfer SHARD NODE` makes another replica the leader. `reset-time SHARD` resets a shard's time to the cluster's after a clock ran ahead; the shard loses its history.",
     '`recover` rebuilds the records of a lost or restored coordinator from the running nodes. With --accept-data-loss it also restarts shards that have lost most of their replicas; without it, it shows what they would lose. A shard that has lost all of them also needs --restore or --empty.',
-    '`confirm` ends the warning that the cluster has gone back to old copies of its disks.',
   ],
   operands: [
     {
@@ -34,7 +33,6 @@ export const clusterCommand: Command = {
         'rebalance',
         'transfer',
         'reset-time',
-        'confirm',
       ],
     },
     { name: 'NAME', help: 'The node to drain or remove, or the shard to act on.', required: false },
@@ -97,6 +95,12 @@ export const clusterCommand: Command = {
       kind: 'text',
       value: 'SHARDS',
       help: "`recover`: start these lost shards, separated by commas, from their newest backups in the nodes' backup.target.",
+    },
+    {
+      name: 'from-copy',
+      kind: 'text',
+      value: 'SHARDS',
+      help: '`recover`: start these shards from their best remaining copy, although their backups reach further.',
     },
     { name: 'empty', kind: 'text', value: 'SHARDS', help: '`recover`: start these lost shards without any data.' },
     ...commonFlags,

@@ -10,6 +10,7 @@ import {
 } from '@orbitkv/cluster'
 import { nodeErrors } from '@orbitkv/cluster/directory'
 import { serviceShardMin } from '@orbitkv/routing'
+import { cliErrors } from '../../../errors.ts'
 import { configuredPeers } from '../../../server/cluster/connect.ts'
 import { escapeBytes, table } from '../../../text.ts'
 import type { Context } from '../../context.ts'
@@ -23,16 +24,20 @@ export async function recover(context: Context, client: ClusterClient): Promise<
   }
   const acceptDataLoss = args.on('accept-data-loss')
   const recovered: ShardRecovery[] = []
+  const sources = sourcesOf(context)
+  const fromCopy = shardsIn(context, 'from-copy', [...sources.keys()])
   try {
     const shards = await recoverCluster(client, {
       peers: configuredPeers(config),
       acceptDataLoss,
-      sources: sourcesOf(context),
-      onForced: (plans) =>
-        note([
-          ...plans.flatMap((plan) => planLines(plan, acceptDataLoss)),
-          ...(acceptDataLoss ? unusedBackupLines(plans) : []),
-        ]),
+      sources,
+      onForced(plans) {
+        const undecided = plans.filter((plan) => isBehindBackup(plan) && !fromCopy.includes(plan.id))
+        const proceeds = acceptDataLoss && undecided.length === 0
+        note([...plans.flatMap((plan) => planLines(plan, proceeds)), ...(proceeds ? unusedBackupLines(plans) : [])])
+        if (acceptDataLoss && !proceeds)
+          throw cliErrors.source_needed({ shards: undecided.map(({ id }) => shardName(id)).join(',') })
+      },
       onLost: (shards) => note(shards.flatMap(lostLines)),
       onRecovered: (shard) => recovered.push(shard),
     })
@@ -43,21 +48,29 @@ export async function recover(context: Context, client: ClusterClient): Promise<
   }
 }
 
-function sourcesOf({ args }: Context): Map<number, NewSource> {
-  const sources = new Map<number, NewSource>()
-  for (const [flag, source] of [
-    ['restore', 'backup'],
-    ['empty', 'nothing'],
-  ] as const) {
-    for (const shard of args.text(flag)?.split(',').map(parseShard) ?? []) {
-      if (shard === undefined || sources.has(shard)) {
-        const argument = 'the numbers of shards, or etcd, separated by commas and each named once'
-        throw nodeErrors.missing_argument({ action: `recover --${flag}`, argument })
-      }
-      sources.set(shard, source)
+function isBehindBackup({ source, backup, revision, revisionLogged = revision }: ForcedPlan): boolean {
+  return source === 'replica' && backup !== undefined && backup.revision > revisionLogged
+}
+
+function sourcesOf(context: Context): Map<number, NewSource> {
+  const restored = shardsIn(context, 'restore', [])
+  const emptied = shardsIn(context, 'empty', restored)
+  return new Map<number, NewSource>([
+    ...restored.map((shard) => [shard, 'backup'] as const),
+    ...emptied.map((shard) => [shard, 'nothing'] as const),
+  ])
+}
+
+function shardsIn({ args }: Context, flag: string, named: readonly number[]): number[] {
+  const shards: number[] = []
+  for (const shard of args.text(flag)?.split(',').map(parseShard) ?? []) {
+    if (shard === undefined || named.includes(shard) || shards.includes(shard)) {
+      const argument = 'the numbers of shards, or etcd, separated by commas and each named once'
+      throw nodeErrors.missing_argument({ action: `recover --${flag}`, argument })
     }
+    shards.push(shard)
   }
-  return sources
+  return shards
 }
 
 function planLines(plan: ForcedPlan, isAccepted: boolean): string[] {

@@ -25,7 +25,7 @@ import { devCoordinatorPort } from './command.ts'
 import { dev } from './dev.ts'
 import { whenReachable } from './reach.ts'
 import { recover } from './recover.ts'
-import { confirm, resetTime, transfer } from './shard-actions.ts'
+import { resetTime, transfer } from './shard-actions.ts'
 import { rebalance, split } from './split.ts'
 import { problemLines, statusLines } from './status.ts'
 import { shardName } from './summary.ts'
@@ -47,7 +47,6 @@ const actions: Readonly<Record<string, (context: Context, client: ClusterClient)
   rebalance,
   transfer,
   'reset-time': resetTime,
-  confirm,
 }
 /**
  * The actions that are allowed on a coordinator that was restored from a backup. Its records may be out of date, so
@@ -70,7 +69,7 @@ export async function cluster(context: Context): Promise<number> {
       throw cliErrors.flag_not_here({ flag: `--${name}`, what: `orbit cluster ${action}` })
     }
   }
-  for (const name of ['restore', 'empty']) {
+  for (const name of ['restore', 'empty', 'from-copy']) {
     if (args.text(name) !== undefined && action !== 'recover') {
       throw cliErrors.flag_not_here({ flag: `--${name}`, what: `orbit cluster ${action}` })
     }

@@ -118,11 +118,6 @@ export const clusterSchemas = {
       aheadMs: field('number', "How far the shard's time was set back; 0 if it was not ahead."),
     },
   },
-  clusterConfirm: {
-    name: 'cluster confirm',
-    where,
-    fields: { shards: list('The shards that had gone back to an old copy.', { id: shard }) },
-  },
   clusterSplit: {
     name: 'cluster split, cluster rebalance',
     where,

@@ -1,7 +1,7 @@
-/** `orbit cluster transfer`, `reset-time` and `confirm`. */
+/** `orbit cluster transfer` and `reset-time`. */
 
 import { minute } from '@orbitkv/base'
-import { type ClusterClient, clusterStatus, confirmGoneBack, requestTransfer, resetShardTime } from '@orbitkv/cluster'
+import { type ClusterClient, clusterStatus, requestTransfer, resetShardTime } from '@orbitkv/cluster'
 import { nodeErrors } from '@orbitkv/cluster/directory'
 import { etcdShard } from '@orbitkv/routing'
 import type { Context } from '../../context.ts'
@@ -35,15 +35,6 @@ export async function resetTime(
   const aheadMs = await resetShardTime(client, shard)
   const result = aheadMs === 0 ? 'is not ahead' : `was set back by ${Math.round(aheadMs / 1000)} s`
   return { document: { shard, aheadMs }, lines: [`the time of shard ${shardName(shard)} ${result}`] }
-}
-
-export async function confirm(_: Context, client: ClusterClient): Promise<{ document: object; lines: string[] }> {
-  const shards = await confirmGoneBack(client)
-  const line = `confirmed that shard ${shards.map(shardName).join(', ')} went back to an old copy`
-  return {
-    document: { shards: shards.map((id) => ({ id })) },
-    lines: [shards.length === 0 ? 'no shard has gone back' : line],
-  }
 }
 
 export function parseShard(text: string): number | undefined {

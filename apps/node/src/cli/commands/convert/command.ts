@@ -7,7 +7,7 @@ export const convertCommand: Command = {
   name: 'convert',
   summary: 'change the storage backend of a data directory, or divide it into shards',
   description: [
-    'Copies every store in the directory to another backend, verifies the copy, and then replaces the original. Keys keep their values, revisions, expiries and leases; older history is dropped. Warm and cold data moves into the directory, for which it needs [data_tiering].',
+    'Copies every store in the directory to another backend, verifies the copy, and then replaces the original. Keys keep their values, revisions, expiries and leases; older history is dropped, which needs --drop-history if the store has recorded a retention. Warm and cold data moves into the directory, for which it needs [data_tiering].',
     'Stop the server first. It needs free space for a second copy of one shard. An interrupted conversion loses nothing: run it again.',
     'With --shards and --into, it copies a single store with its keyspaces, indexes and actors into a new directory that several workers can serve, and leaves the original. It reads the store once for each shard. If it is interrupted, empty that directory and run it again.',
   ],
@@ -24,7 +24,12 @@ export const convertCommand: Command = {
     {
       name: 'keep-id',
       kind: 'switch',
-      help: "With --to: keep the store's id, so that backup jobs need no change. Not for a copy whose original stays in use.",
+      help: "Has no effect, since --to always keeps the store's id.",
+    },
+    {
+      name: 'drop-history',
+      kind: 'switch',
+      help: 'With --to: convert a store that has recorded a retention, and drop its history.',
     },
     { name: 'shards', kind: 'count', value: 'N', min: 1, max: 256, help: 'The number of shards of the copy.' },
     { name: 'into', kind: 'text', value: 'DIR', completes: 'folder', help: 'The new directory for --shards.' },

@@ -59,9 +59,7 @@ export async function divide(context: Context): Promise<number> {
       `${output.styles.good('copied')}: ${path} to ${counted(shards, 'shard')} in ${into}, ${counted(total(reports, 'records'), 'record')} verified`,
       `serve it with: orbit serve --data ${into} --workers ${shards}`,
     ])
-    context.notes.line(
-      'the copy has a new id: give it a new backup target, or add --store ID to the jobs that verify and prune backups',
-    )
+    context.notes.line('the copy has a new id: give it a new backup target, or run orbit backup adopt on it')
   }
   return exitCodes.ok.code
 }

@@ -3,12 +3,13 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { hasCode } from '@orbitkv/base'
+import { retainsHistory } from '@orbitkv/engine'
 import { manifestName } from '@orbitkv/log/layout'
 import { type Backend, type ConvertReport, convert as convertStore } from 'orbitkv'
 import { storeSettings } from '../../../config/keys.ts'
 import { storeOptions } from '../../../config/store-options.ts'
 import { hasTiers } from '../../../config/tier-keys.ts'
-import { compressionWarning, historyWarning, optionsFromRecord } from '../../../directory/recorded.ts'
+import { compressionWarning, optionsFromRecord, serverRecord } from '../../../directory/recorded.ts'
 import { cliErrors } from '../../../errors.ts'
 import { counted } from '../../../text.ts'
 import type { Context } from '../../context.ts'
@@ -24,13 +25,14 @@ export async function convert(context: Context): Promise<number> {
   const { args, config, output, notes, json } = context
   const rival = args.on('keep-id') && ['shards', 'into'].find((name) => args.typed(name))
   if (rival) throw cliErrors.flags_conflict({ first: '--keep-id', second: `--${rival}` })
-  const warning = historyWarning(config, 'convert')
-  if (warning !== undefined && !args.typed('into')) notes.line(`${notes.styles.bold('warning')}: ${warning}`)
   if (args.typed('shards') || args.typed('into')) return divide(context)
   const backend = args.text('to') as Backend | undefined
   if (backend === undefined) throw cliErrors.missing_argument({ argument: '--to BACKEND', command: 'convert' })
   const root = config.get('persistence.mmap.data_dir')
   const paths = storesIn(root)
+  // The record of a sharded directory or a node is not in the directories of its stores.
+  if (!args.on('drop-history') && retainsHistory(serverRecord(config)) && paths.some((path) => path !== root))
+    throw cliErrors.drops_history({ path: root })
   if (storeOptions(config).tiering !== undefined && !hasTiers(backend)) {
     notes.line(
       `${notes.styles.bold('warning')}: ${backend} has no tiers: all data moves to ${root}, and [data_tiering] must be removed from the configuration before it is served`,
@@ -46,8 +48,6 @@ export async function convert(context: Context): Promise<number> {
   }
   const ofCompression = stores.some(({ from }) => from !== backend) && compressionWarning(config, backend, root)
   if (ofCompression) notes.line(`${notes.styles.bold('warning')}: ${ofCompression}`)
-  if (!json && !args.on('keep-id') && stores.some(({ path, from }) => path === root && from !== backend))
-    notes.line('note: the store has a new id; if it keeps its backup target, verify, prune and restore need --store ID')
   if (json) await output.json({ path: root, backend, stores })
   else await output.lines([`serve it with: orbit serve --data ${root} --backend ${backend}`])
   return exitCodes.ok.code
@@ -71,7 +71,7 @@ async function convertOne(context: Context, path: string, backend: Backend): Pro
       ...optionsFromRecord(config),
       backend,
       tiering,
-      keepId: args.on('keep-id'),
+      dropHistory: args.on('drop-history'),
       progress,
     })
   } catch (error) {

@@ -57,6 +57,7 @@ export async function serve(given: Context): Promise<number> {
     logger,
     env,
     startWarnings,
+    isNew,
     signal: interrupts.signal,
     // The workers log their own progress.
     recovering: () => {},

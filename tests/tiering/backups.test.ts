@@ -1,0 +1,87 @@
+/** A backup holds the cold values, so a store can be restored after its cold tier is lost too. */
+
+import assert from 'node:assert/strict'
+import fs from 'node:fs'
+import { type TestContext, test } from 'node:test'
+import { type OpenOptions, open, restore, type Store, tiersOf } from 'orbitkv'
+import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { orbit, orbitOk, preferThisProcess } from '../support/orbit.ts'
+import { coldEnv } from './stores.ts'
+
+preferThisProcess()
+
+const value = 'confidential '.repeat(100)
+
+async function withStore<Result>(
+  path: string,
+  options: OpenOptions,
+  use: (store: Store) => Promise<Result>,
+): Promise<Result> {
+  const store = await open(path, options)
+  return use(store).finally(() => store.close())
+}
+
+async function setUp(t: TestContext, key?: string) {
+  const folder = temporaryFolder(t).path
+  const [data, cold, target] = ['data', 'cold', 'backups'].map((name) => `${folder}/${name}`)
+  const options = { tiering: { coldTarget: cold } }
+  const backUp = (kind: 'full' | 'incremental') =>
+    withStore(data, options, (store) => store.backup(target, { kind, ...(key && { key }) }))
+  await withStore(data, options, async (store) => {
+    await store.put('a', value)
+    await store.compact()
+    await tiersOf(store).move('cold')
+  })
+  await backUp('full')
+  const read = (path: string, how: OpenOptions) =>
+    withStore(path, how, async (store) => String(Buffer.from((await store.getAsync('a'))!)))
+  return { folder, data, cold, target, options, backUp, read, copies: () => fs.globSync(`${target}/*/cold/*.object`) }
+}
+
+test('a cold object is copied once and encrypted, and restores with or without a cold tier', async (t) => {
+  const key = 'ab'.repeat(32)
+  const { folder, cold, target, options, backUp, read, copies } = await setUp(t, key)
+  const { ino } = fs.statSync(copies()[0])
+  await backUp('full')
+  assert.deepEqual(
+    copies().map((copy) => [fs.statSync(copy).ino, fs.readFileSync(copy).includes('confidential')]),
+    [[ino, false]],
+  )
+  fs.rmSync(cold, { recursive: true })
+  await restore(target, `${folder}/restored`, { key })
+  for (const how of [{}, { ...options, readOnly: true }, options, options])
+    assert.equal(await read(`${folder}/restored`, how), value)
+  assert.deepEqual(fs.globSync(`${folder}/restored/cold.restored/*/*.object`), [])
+})
+
+test('orbit restore gives a new cold tier the objects, and keeps none in the directory', {
+  skip: noMinio,
+}, async (t) => {
+  const s3 = await startS3()
+  t.after(() => s3.close())
+  const { folder, cold, target } = await setUp(t)
+  fs.rmSync(cold, { recursive: true })
+  const options = { folder, env: { ...s3Env, ...coldEnv(s3.endpoint) } }
+  await orbitOk(['restore', '--from', target, '--data', 'restored'], options)
+  assert.equal(fs.existsSync(`${folder}/restored/cold.restored`), false)
+  assert.equal((await orbitOk(['get', 'a', '--data', 'restored'], options)).stdout, value)
+})
+
+test('verify finds a damaged or lost copy, which the next backup replaces', async (t) => {
+  const { target, backUp, copies } = await setUp(t)
+  for (const spoil of [(path: string) => fs.truncateSync(path, 100), fs.rmSync]) {
+    spoil(copies()[0])
+    assert.match((await orbit(['backup', 'verify', '--to', target])).stderr, /cli\.backup_damaged/)
+    await backUp('incremental')
+    await orbitOk(['backup', 'verify', '--to', target])
+  }
+})
+
+test('a backup that cannot read the cold tier fails', async (t) => {
+  const { folder, data } = await setUp(t)
+  await assert.rejects(
+    withStore(data, {}, (store) => store.backup(`${folder}/other`)),
+    { code: 'backup.cold_unread' },
+  )
+})
