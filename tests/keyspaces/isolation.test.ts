@@ -65,13 +65,15 @@ function readsOf(t: TestContext, { db, router }: Place): Record<string, Read> {
     for await (const entry of view.range({ gte: y })) found.push(entry.value)
     return countOf(value, found)
   }
-  /** Runs `between` after the first shard has answered a request of this kind, and before the others do. */
-  function betweenShards(kind: string, count: () => Promise<number>, between: Step | undefined): Promise<number> {
+  /** Runs `between` after the first shard's scan, and before the others'. Of a long range, only the scan that fixes its revisions counts. */
+  function betweenShards(isLong: boolean, count: () => Promise<number>, between: Step | undefined): Promise<number> {
     if (router === undefined || between === undefined) return count()
     const call = router.call.bind(router)
     const interrupt = interrupting(between)
     const { mock } = t.mock.method(router, 'call', (...args: Parameters<typeof call>) =>
-      Object(args[2]).kind === kind ? interrupt(() => call(...args)) : call(...args),
+      Object(args[2]).kind === 'scan' && (!isLong || Object(args[2]).scan.fixed)
+        ? interrupt(() => call(...args))
+        : call(...args),
     )
     return count().finally(() => mock.restore())
   }
@@ -103,11 +105,11 @@ function readsOf(t: TestContext, { db, router }: Place): Record<string, Read> {
         for await (const entry of records.range()) if (found.push(entry.value) === 1) await between?.()
         return countOf(value, found)
       }
-      return router?.slots.shards.length === 1 ? count() : betweenShards('revision', count, between)
+      return router?.slots.shards.length === 1 ? count() : betweenShards(true, count, between)
     }),
     '`count`': plain(async (value, between) => {
       const count = (): Promise<number> => records.index('byValue').count({ prefix: value })
-      return (await Promise.all([betweenShards('scan', count, between), router ?? between?.()]))[0]
+      return (await Promise.all([betweenShards(false, count, between), router ?? between?.()]))[0]
     }),
     'Reads at a snapshot': plain(async (value, between) => {
       const snapshot = await db.snapshot()
