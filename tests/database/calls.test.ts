@@ -190,6 +190,11 @@ const keyspaceChecks: Checks<Exclude<Members<Users>, Members<Reads>>, OrbitDatab
       assert.deepEqual([await counters.increment('a'), await counters.increment('a', 5)], [1, 6])
     await checkLifetimes(db, (counters, key, options) => counters.increment(key, 1, options), false)
   },
+  async migrate(db) {
+    const users = await usersIn(db)
+    assert.equal(await users.migrate((one, key) => (key === 'c1' ? deleteRecord : user(`${one.city}!`))), 4)
+    assert.equal(keysOf(await all(users.index('byCity').range({ gte: 'Ayr!' }))), 'a1,a2,b1')
+  },
   async clear(db) {
     for (const [range, , expected] of Object.values(ranges)) {
       const users = await usersIn(db)

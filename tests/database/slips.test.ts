@@ -143,6 +143,13 @@ const keyspaceMethods = {
     model: (state, key, step = 1, options) =>
       merge(state, key, (value = 0) => value + need<number>(step, Number.isFinite(step)), options),
   },
+  migrate: {
+    calls: [[(value: number) => value + 1, { signal: undefined }]],
+    model(state, change, options) {
+      optionsOf(options, { signal: (one) => one === undefined })
+      return [...state.keys()].map((key) => merge(state, key, change, {})).length
+    },
+  },
   clear: {
     calls: reads.range.calls,
     model: (state, range) => rangeOf(state, range).filter(([key]) => state.delete(key)).length,

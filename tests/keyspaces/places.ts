@@ -4,7 +4,7 @@ import type { TestContext } from 'node:test'
 import { openShards, serve } from '@orbitkv/http/suite'
 import type { Router } from '@orbitkv/routing'
 import { ByteWriter, packedScanPath, readOperations, writeOperation } from '@orbitkv/wire'
-import { asDatabase, type Database, open } from 'orbitkv'
+import { asDatabase, type Database, type OrbitDatabase, open, openDatabase, type Store } from 'orbitkv'
 import { connect } from 'orbitkv/client'
 import { temporaryFolder } from '../support/files.ts'
 
@@ -15,6 +15,7 @@ export interface Place {
   /** A second client, or the same embedded store. */
   readonly other: Database
   readonly router?: Router
+  readonly url?: string
 }
 
 export async function openPlace(t: TestContext, name: (typeof placeNames)[number]): Promise<Place> {
@@ -29,7 +30,14 @@ export async function openPlace(t: TestContext, name: (typeof placeNames)[number
   const db = asDatabase(await connect(url, options))
   const other = asDatabase(await connect(url, options))
   t.after(() => Promise.all([db.close(), other.close()]))
-  return { db, other, router: shards.router }
+  return { db, other, router: shards.router, url }
+}
+
+/** Like `openPlace`, with the interface of `openDatabase`. */
+export async function openDatabases(t: TestContext, name: (typeof placeNames)[number]) {
+  const { db, other, url } = await openPlace(t, name)
+  const [first, second]: OrbitDatabase[] = await Promise.all([db, other].map((one) => openDatabase(one as Store)))
+  return { db: first, other: second, url }
 }
 
 /** Passes each request with a body that a client makes to `around`. Returns the function that ends that. */

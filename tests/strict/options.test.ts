@@ -81,7 +81,7 @@ async function callsOfHandle(db: Loose, isClient: boolean): Promise<Calls> {
     callsOf(name, methods, (use) => use(target))
   const inTransaction = (name: string, methods: Record<string, unknown[]>, targetOf: (tx: Loose) => Loose): Calls =>
     callsOf(name, methods, (use) => db.transact(async (tx: Loose) => use(targetOf(tx))))
-  const updates = { merge: ['a', () => 'changed'], clear: [], watch: [] }
+  const updates = { merge: ['a', () => 'changed'], migrate: [() => 'changed'], clear: [], watch: [] }
   return {
     ...of('db', { ...raw, ...writes, snapshot: [], watch: [], transact: [() => {}] }, db),
     ...of('snapshot', { ...raw, ...(isClient && { page: [] }) }, snapshot),

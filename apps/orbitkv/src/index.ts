@@ -138,6 +138,8 @@ export type {
   KeyspaceIndex,
   KeyspaceWatch,
   KeyspaceWatchOptions,
+  MigrateOptions,
+  Migrating,
   PageCursor,
   PartialDefinition,
   TypedPage,

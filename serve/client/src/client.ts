@@ -9,7 +9,7 @@ import { KeyTurns } from './key-turns.ts'
 import { RemoteKeyspace } from './keyspace.ts'
 import { remoteLeases } from './leases.ts'
 import type { Platform } from './platform.ts'
-import type * as Queries from './queries/index.ts'
+import type { LoadQueries } from './queries/index.ts'
 import type { RemoteTransaction } from './queries/transaction.ts'
 import { RemoteSnapshot } from './reader.ts'
 import { isTransient, retry } from './retry.ts'
@@ -91,13 +91,11 @@ export function asDatabase(client: Client): Client {
   return client
 }
 
-let queries: typeof Queries | undefined
-
 /** Keeps the module, because each `import()` costs a path resolution in Node. A failed download is tried again. */
-async function loadQueries(): Promise<typeof Queries> {
+const loadQueries: LoadQueries = async () => {
   // biome-ignore lint/suspicious/noImportCycles: this import runs only after the client has loaded.
-  queries ??= await import('./queries/index.ts')
-  return queries
+  loadQueries.loaded ??= await import('./queries/index.ts')
+  return loadQueries.loaded
 }
 
 export class RemoteClient extends RemoteWriter implements Client {
@@ -140,7 +138,9 @@ export class RemoteClient extends RemoteWriter implements Client {
     run: (tx: RemoteTransaction) => Result | PromiseLike<Result>,
     options: TransactOptions = {},
   ): Promise<Result> {
-    return queries?.transact(this.remote, run, options) ?? loadQueries().then(() => this.transact(run, options))
+    return (
+      loadQueries.loaded?.transact(this.remote, run, options) ?? loadQueries().then(() => this.transact(run, options))
+    )
   }
 
   async *history(key: Bytes, options?: ReadOptions): AsyncIterable<Entry<ReadBytes>> {

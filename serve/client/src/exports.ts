@@ -16,6 +16,7 @@ export type {
   KeyspaceChange,
   KeyspaceDefinition,
   KeyspaceWatch,
+  MigrateOptions,
   PartialDefinition,
   TypedPage,
 } from '@orbitkv/store/typed-rules'

@@ -11,6 +11,7 @@ import type {
   KeepExpiryOption,
   KeyspaceEntry,
   Listing,
+  Migrating,
   TypedEntry,
   TypedRange,
 } from '@orbitkv/store/typed-rules'
@@ -93,7 +94,8 @@ export type TypedChange<Key, Value> = Pick<WatchChange, 'revision' | 'time' | 'l
 
 export interface TypedKeyspace<Key, Value, IndexName extends string = never>
   extends KeyspaceReader<Key, Value, IndexName>,
-    Pick<DatabaseKeyspace<Key, Value>, 'clear' | 'dropIndex'> {
+    Pick<DatabaseKeyspace<Key, Value>, 'clear' | 'dropIndex'>,
+    Migrating<Key, Value> {
   readonly name: string
   /** Writes a key and resolves to its new revision. */
   put(key: Key, value: Value, options?: PutOptions & KeepExpiryOption): Promise<number>

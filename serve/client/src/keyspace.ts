@@ -13,10 +13,10 @@ import {
   type KeepExpiryOption,
   type KeyspaceDefinition,
   type KeyspaceEntry,
+  type MigrateOptions,
   type PageCursor,
   sealed,
   shown,
-  sumOf,
   type TypedPage,
   validated,
 } from '@orbitkv/store/typed-rules'
@@ -164,7 +164,11 @@ export class TypedReader<Key, Value>
 
   /** What a call must wait for before it decodes or writes a value, if anything. See `Declaration.checkCodec`. */
   codecChecked(isWriting = false): Promise<void> | undefined {
-    return this.declaration.checkCodec(this.codecs.value.name, isWriting)
+    const checking = this.declaration.checkCodec(this.codecs.value.name, isWriting)
+    // The code that adds a schema's defaults is loaded with the queries.
+    return isWriting || !this.codecs.schema || this.loadQueries.loaded
+      ? checking
+      : this.loadQueries().then(() => checking)
   }
 
   decodeEntry(entry: Entry): TypedEntry<Key, Value> {
@@ -175,7 +179,9 @@ export class TypedReader<Key, Value>
   decodeValue(key: Key, bytes: Uint8Array): Value {
     void this.codecChecked()
     try {
-      return this.codecs.value.decode(bytes, 0, bytes.length)
+      const { value: codec, schema } = this.codecs
+      const value = codec.decode(bytes, 0, bytes.length)
+      return schema ? this.loadQueries.loaded!.withDefaults(value, this.loadQueries.loaded!.membersOf(schema)) : value
     } catch (cause) {
       throw badRecord(this.name, shown(key), cause)
     }
@@ -263,6 +269,10 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     return (await this.loadQueries()).clear(this, options)
   }
 
+  async migrate<Old>(change: (value: Old, key: Key) => Value | undefined, options?: MigrateOptions): Promise<number> {
+    return (await this.loadQueries()).migrateAll(this, change, options)
+  }
+
   async dropIndex(name: string): Promise<void> {
     return (await this.loadQueries()).indexesOf(this.declaration).drop(name)
   }
@@ -300,7 +310,9 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   async increment(key: Key, by?: Value & (number | bigint), options: MergeOptions = {}): Promise<Value> {
     const { transport, batcher, turns } = this.#remote
     const { value: codec, schema } = this.codecs
-    const add = (value: Value | undefined): Value => sumOf(this.name, codec, key, value, by) as Value
+    // A merge runs only once the queries have loaded.
+    const add = (value: Value | undefined): Value =>
+      this.loadQueries.loaded!.sumOf(this.name, codec, key, value, by) as Value
     const step = by === undefined ? '' : typeof by === 'bigint' ? `${by}n` : Number.isFinite(by) ? `${by}` : undefined
     const isPlain = isBuiltIn(codec) && schema === undefined && this.declaration.indexes.size === 0
     const merge = this.#mergeOf(key, add, options)
@@ -322,9 +334,10 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       const added = await batcher.run<PackedOutcome | Merged>(operation, options, sending)
       if ('value' in added) return added.value as Value
       const { found, failedCondition, isContested } = added
+      const queries = this.loadQueries.loaded ?? (await this.loadQueries())
       // The shard has computed the same from this value, so this throws the reason of a refusal.
       const sum = add(found ? this.decodeValue(key, found.value) : undefined)
-      if (isContested) await (await this.loadQueries()).giveWayInTurn(this.#remote, operation, options)
+      if (isContested) await queries.giveWayInTurn(this.#remote, operation, options)
       if (failedCondition < 0) return sum
       this.encodeValue(key, sum)
     }
@@ -335,8 +348,9 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     checkNames(options, 'watch')
     const { key: _key, prefix: _prefix, range: _range, ...rest } = options
     const raw = { ...rest, ...encodedWatch(this.codecs.key, options, toBytes) }
-    void this.codecChecked()
-    return watchChanges(this.#remote.transport, raw, this.#keyspace, (change) => {
+    void this.declaration.checkCodec(this.codecs.value.name, false)
+    return watchChanges(this.#remote.transport, raw, this.#keyspace, async (change) => {
+      if (this.codecs.schema) await this.loadQueries()
       const key = this.decodeKey(change.key)
       return change.kind === 'put' ? { ...change, key, value: this.decodeValue(key, change.value) } : { ...change, key }
     })
@@ -378,16 +392,12 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   }
 
   #encode(key: Key, value: Value): [key: Bytes, value: Bytes] {
-    return [this.codecs.key.encode(key), this.encodeValue(key, this.validated(key, value))]
+    const { key: codec, schema } = this.codecs
+    return [codec.encode(key), this.encodeValue(key, schema ? validated(schema, this.name, key, value) : value)]
   }
 
   encodeValue(key: Key, value: Value): Bytes {
     return encodedValue(this.name, this.codecs.value, key, value)
-  }
-
-  validated(key: Key, value: Value): Value {
-    const { schema } = this.codecs
-    return schema === undefined ? value : validated(schema, this.name, key, value)
   }
 }
 

@@ -9,7 +9,7 @@ export function watchChanges<Change>(
   api: Transport,
   options: WatchOptions,
   keyspace: NamedKeyspace | undefined,
-  decode: (change: WatchChange<ReadBytes>) => Change,
+  decode: (change: WatchChange<ReadBytes>) => Change | Promise<Change>,
 ): Watch<Change> {
   const { key, prefix, range, from } = options
   refuseOption(options, 'previous', 'the HTTP API does not send previous values')
@@ -21,7 +21,8 @@ export function watchChanges<Change>(
   const query = { key, prefix, ...range, keyspace: keyspace?.name, keyCodec: keyspace?.keyCodec }
   return api.subscribe(
     { method: 'GET', path: '/v1/watch', key, query },
-    (json: never) => decode(decodeChange(json)),
+    // A subscription awaits what it yields.
+    (json: never) => decode(decodeChange(json)) as Change,
     options,
   )
 }

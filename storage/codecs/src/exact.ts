@@ -15,7 +15,7 @@ export function encodeExactly<Value>(codec: Codec<Value>, value: Value): Uint8Ar
 }
 
 /** Whether `copy` has everything that `value` has. It may have further members, such as a codec's defaults. */
-function isRestored(value: unknown, copy: unknown, compared: Set<unknown> = new Set()): boolean {
+export function isRestored(value: unknown, copy: unknown, compared: Set<unknown> = new Set()): boolean {
   if (typeof value !== 'object' || value === null) return value === copy || Object.is(value, copy)
   const type = typeOf(value)
   if (type !== typeOf(copy)) return false

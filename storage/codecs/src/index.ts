@@ -1,7 +1,7 @@
 /** Codecs convert values to bytes and back. Key codecs preserve the order of their values. */
 
 export { type Codec, isBuiltIn } from './codec.ts'
-export { encodeExactly } from './exact.ts'
+export { encodeExactly, isRestored } from './exact.ts'
 export { isolated } from './isolated.ts'
 export { float64, i32, u32, u64, u64Big } from './numbers.ts'
 export { structured } from './structured.ts'

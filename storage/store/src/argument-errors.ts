@@ -24,9 +24,4 @@ export const argumentErrors = defineErrors(area, {
   },
   no_such_index: { retry: 'no', text: 'the keyspace {keyspace} has no index {index}: declare it in its options' },
   schema_async: { retry: 'no', text: 'the schema of {keyspace} returned a promise; it must be synchronous' },
-  not_a_number: { retry: 'no', text: 'the value at {key} in {keyspace} is {found}: {by} cannot be added to it' },
-  counter_too_large: {
-    retry: 'no',
-    text: 'the counter at {key} in {keyspace} would exceed {max}; use a bigint codec',
-  },
 })

@@ -15,6 +15,15 @@ export const indexErrors = defineErrors(area, {
     retry: 'no',
     text: 'the merge of {key} in {keyspace} returned nothing; return the value to keep it, or deleteRecord to delete it',
   },
+  transformed_twice: {
+    retry: 'no',
+    text: 'the merge of {key} in {keyspace} changed {field}, which the schema would transform a second time; use put, or transform the value outside the schema',
+  },
+  not_a_number: { retry: 'no', text: 'the value at {key} in {keyspace} is {found}: {by} cannot be added to it' },
+  counter_too_large: {
+    retry: 'no',
+    text: 'the counter at {key} in {keyspace} would exceed {max}; use a bigint codec',
+  },
   transaction_read_only: { retry: 'no', text: 'cannot write in a readOnly transaction' },
   transaction_not_awaited: {
     retry: 'no',

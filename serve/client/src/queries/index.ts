@@ -6,6 +6,7 @@ import '../client.ts'
 import '../node-http.ts'
 import '../web-platform.ts'
 
+export { membersOf, migrateAll, sumOf, withDefaults } from '@orbitkv/store/typed-queries'
 export { history } from './history.ts'
 export { IndexReader } from './index-reader.ts'
 export { writeIndexed, writeOne } from './indexed-write.ts'
@@ -16,4 +17,8 @@ export { indexesOf } from './remote-indexes.ts'
 export { transact } from './transaction.ts'
 export { rangeIn } from './transaction-ranges.ts'
 
-export type LoadQueries = () => Promise<typeof import('./index.ts')>
+export interface LoadQueries {
+  (): Promise<typeof import('./index.ts')>
+  /** This module, once it has been loaded. */
+  loaded?: typeof import('./index.ts')
+}

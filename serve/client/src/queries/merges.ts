@@ -135,9 +135,8 @@ async function send(
 
 function resultOf({ handle, key, change, unsent }: QueuedMerge, replaced: Replaced): unknown {
   if (unsent && unsent.from === (replaced && toLatin1(replaced.value))) return unsent.value
-  const before = replaced ? handle.decodeValue(key, bytesFrom(replaced.value)) : undefined
-  const made = merged(change, before, handle.name, key)
-  return made === undefined ? made : handle.validated(key, made)
+  const read = (): unknown => (replaced ? handle.decodeValue(key, bytesFrom(replaced.value)) : undefined)
+  return merged(change, read, handle.codecs.schema, handle.name, key)
 }
 
 function stepOf(queued: QueuedMerge, replaced: Replaced, intent: AtomicWrite['intent'], call: WriteOptions): Step {

@@ -8,6 +8,7 @@ import type {
   KeyLifetime,
   KeyspaceWatch,
   KeyspaceWatchOptions,
+  MigrateOptions,
   PageCursor,
   TypedPage,
 } from '../keyspaces/database-types.ts'
@@ -262,6 +263,10 @@ export class EmbeddedKeyspace<Value, Key, IndexName extends string, Input>
 
   increment(key: Key, by?: Value & (number | bigint), options?: KeyLifetime): Promise<Value> {
     return checked('increment', options, optionNames.expiry, () => this.#target.increment(key, by, options))
+  }
+
+  migrate<Old = Value>(change: (value: Old, key: Key) => Input | undefined, options?: MigrateOptions): Promise<number> {
+    return this.#target.migrate(change as (value: Old, key: Key) => (Input & Value) | undefined, options)
   }
 
   clear(options?: TypedRange<Key>): Promise<number> {

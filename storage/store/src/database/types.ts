@@ -21,6 +21,7 @@ import type {
   KeyspaceWatch,
   KeyspaceWatchOptions,
   Listing,
+  MigrateOptions,
 } from '../keyspaces/database-types.ts'
 
 /** Marks a type that only OrbitKV implements, so that later releases can add members to it. */
@@ -39,7 +40,7 @@ export interface OrbitKeyspaceOptions<Value, Key = string, IndexName extends str
   readonly key?: Codec<Key>
   /** Converts the values to bytes. Default: `structured()`. */
   readonly value?: Codec<Value>
-  /** A synchronous Standard Schema, such as one of Zod, Valibot or ArkType. It checks each write, and its output is stored. */
+  /** A synchronous Standard Schema, such as one of Zod, Valibot or ArkType. It checks each write, and its output is stored. Reads add its defaults. */
   readonly schema?: SchemaOf<Input, Value>
   /** Every program that writes to the keyspace must declare the same indexes. */
   readonly indexes?: Readonly<Record<IndexName, KeyspaceIndex<NoInfer<Key>, NoInfer<Value>>>>
@@ -129,6 +130,11 @@ export interface OrbitKeyspace<Value, Key = string, IndexName extends string = s
   ): Promise<Value | undefined>
   /** Atomically adds `by` (default 1) and resolves to the sum. A missing key counts as 0. */
   increment(key: Key, by?: Value & (number | bigint), options?: KeyLifetime): Promise<Value>
+  /**
+   * Merges every record with `change`, in batches beside other writers, and resolves to the number of records that it met. If it
+   * stops, call it again: `change` must also accept a record that has the new form already.
+   */
+  migrate<Old = Value>(change: (value: Old, key: Key) => Input | undefined, options?: MigrateOptions): Promise<number>
   /** Deletes a range, or every key, and resolves to the number of keys. It writes several batches, so it is not atomic. */
   clear(range?: TypedRange<Key>): Promise<number>
   /** Streams the changes of a key, a prefix, a range or the whole keyspace. */

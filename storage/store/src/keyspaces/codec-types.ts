@@ -24,7 +24,7 @@ export interface KeyspaceOptions<Key, Value, IndexName extends string = never> {
   /** Keys sort by their encoded bytes. The codec is fixed by the keyspace's first write. */
   readonly key: Codec<Key>
   readonly value: Codec<Value>
-  /** Validates each value on write; its output is what is stored. Existing values are not checked. It must be synchronous. */
+  /** Validates each value on write; its output is what is stored. A read only adds its defaults. It must be synchronous. */
   readonly schema?: StandardSchema<Value>
   readonly indexes?: Readonly<Record<IndexName, IndexOptions<Key, Value>>>
 }

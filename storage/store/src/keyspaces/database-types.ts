@@ -106,6 +106,19 @@ export interface DatabaseKeyspaceReads<Key, Value, IndexName>
   index(name: IndexName): DatabaseIndexReads<Key, Value>
 }
 
+export interface MigrateOptions {
+  /** Once the signal is aborted, no further batch begins, and the call fails with the signal's reason. */
+  readonly signal?: AbortSignal | undefined
+}
+
+export interface Migrating<Key, Value> {
+  /**
+   * Merges every record with `change`, in batches beside other writers, and resolves to the number of records that it met. If it
+   * stops, call it again: `change` must also accept a record that has the new form already.
+   */
+  migrate<Old = Value>(change: (value: Old, key: Key) => Value | undefined, options?: MigrateOptions): Promise<number>
+}
+
 export interface KeyLifetime {
   /** Milliseconds until the key expires. */
   readonly ttl?: number

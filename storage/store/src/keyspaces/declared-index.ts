@@ -12,6 +12,8 @@ import { encodeTuple, type TupleElement, tuplesEnd } from '@orbitkv/codecs'
 import { indexErrors } from '../index-errors.ts'
 import { checkOptions } from '../options.ts'
 import type { IndexKey, IndexKeyRange, KeyspaceDefinition, KeyspaceIndex } from './database-types.ts'
+import { type Member, membersOf, withDefaults } from './defaults.ts'
+import { defaultFrom, defaultTextOf, describeDefaults } from './indexed-defaults.ts'
 import { entriesPerRecordMax, entryBytesMax } from './limits.ts'
 import { hashOf } from './listing.ts'
 import { shown } from './schema.ts'
@@ -29,11 +31,11 @@ export function isSameIndex(one: IndexIdentity, other: IndexIdentity): boolean {
   return one.version === other.version && !one.unique === !other.unique && !one.multiEntry === !other.multiEntry
 }
 
-type Codecs = Pick<KeyspaceDefinition<unknown, unknown>, 'key' | 'value'>
+type Codecs = Pick<KeyspaceDefinition<unknown, unknown>, 'key' | 'value' | 'schema'>
 
 export class DeclaredIndex {
   declare readonly identity: IndexIdentity
-  /** A hash of the function's source text. A new hash is only a reason to check, since a minifier also changes it. */
+  /** A hash of the function's source text and the schema's defaults. A new hash is only a reason to check, since a minifier also changes it. */
   declare readonly source: number
   /** Equal declarations of an index have the same id. */
   declare readonly id: string
@@ -44,7 +46,7 @@ export class DeclaredIndex {
   constructor(keyspace: string, codecs: Codecs, name: string, definition: KeyspaceIndex<never, never>) {
     const { by, unique, version = 1, multiEntry } = definition
     this.identity = { name, unique: Boolean(unique), version, ...(multiEntry && { multiEntry: true }) }
-    this.source = hashOf(String(by))
+    this.source = hashOf(by + describeDefaults(membersOf(codecs.schema)))
     this.id = JSON.stringify([this.identity, this.source])
     this.#keyspace = keyspace
     this.#codecs = codecs
@@ -60,7 +62,8 @@ export class DeclaredIndex {
     const by = this.#by
     try {
       const result = by(
-        (copy ?? codecs.value.decode(bytes, offset, length)) as never,
+        (copy ??
+          withDefaults(codecs.value.decode(bytes, offset, length), membersOf(codecs.schema), fixedDefault)) as never,
         codecs.key.decode(key, 0, key.length) as never,
       )
       if (result === undefined) return []
@@ -102,6 +105,10 @@ export class DeclaredIndex {
       prefix === undefined || toLatin1(encodeIndexKey(prefix)),
     ])
   }
+}
+
+function fixedDefault(member: Member): unknown {
+  return defaultFrom(defaultTextOf(member))
 }
 
 function checkEntrySize(bytes: number): void {

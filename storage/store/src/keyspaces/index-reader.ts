@@ -21,6 +21,7 @@ import { checkKnownOptions, checkOptionNames, optionNames } from '../options.ts'
 import { notMeasured } from '../read-meter.ts'
 import type { IndexKey, IndexKeyRange, PageCursor, TypedPage } from './database-types.ts'
 import { entryRange, exactly } from './declared-index.ts'
+import { membersOf, withDefaults } from './defaults.ts'
 import { EntryCheck } from './entry-check.ts'
 import { noKeyspace } from './keyspaces.ts'
 import { checkListing, countOf, type Positioned, pageOf } from './listing.ts'
@@ -255,7 +256,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     const { bytes, valueStart, valueBytes, revision } = record
     const { codecs } = this.reading
     try {
-      const value = codecs.value.decode(bytes, valueStart, valueBytes)
+      const value = withDefaults(codecs.value.decode(bytes, valueStart, valueBytes), membersOf(codecs.schema))
       if (check.admits(entry, key, revision === 0, bytes, valueStart, valueBytes, plainCopy(value, valueBytes)))
         return { key: codecs.key.decode(key, 0, key.length), value, revision }
     } catch {

@@ -10,6 +10,7 @@ import {
   type Change,
   ColdRecord,
   copyKey,
+  copyValue,
   deleteChange,
   Loads,
   latest,
@@ -35,11 +36,13 @@ import type {
   KeyspaceIndex,
   KeyspaceWatch,
   KeyspaceWatchOptions,
+  MigrateOptions,
 } from './database-types.ts'
 import { DeclaredIndex } from './declared-index.ts'
 import { StoreIndexReader } from './index-reader.ts'
 import type { KeyspaceHost, Keyspaces, NamedKeyspace } from './keyspaces.ts'
 import { checkListing, clearAll } from './listing.ts'
+import { migrateAll } from './migration.ts'
 import { declaredIndex, decodedValue, isExpired, type State, stateNow } from './reading.ts'
 import { validated } from './schema.ts'
 import { checkKeyspace, checkValueCodec, encodedValue, merged, sumOf } from './typed-codec.ts'
@@ -209,6 +212,10 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     return (await this.#host.inTurn([deletion], durability, this.#reading(write))) as Value
   }
 
+  migrate<Old = Value>(change: (value: Old, key: Key) => Value | undefined, options?: MigrateOptions): Promise<number> {
+    return migrateAll(this, change, options)
+  }
+
   /** Checks the arguments of a merge, and returns the function that writes its result. */
   #merging(key: Key, change: (value: Value | undefined) => Value | undefined, options: MergeOptions): Merging<Value> {
     this.reading.state.assertReadable()
@@ -224,8 +231,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
       // A queued write may miss after the function has run. The function runs again only if the key has expired since.
       if (result === undefined || result.revision !== live?.revision) {
         const revision = live?.revision
-        const value = this.#merged(key, change, live)
-        result = { revision, value: value === undefined ? undefined : this.#validated(key, value) }
+        result = { revision, value: this.#merged(key, change, live) }
       }
       const after = result.value
       if (after !== undefined) {
@@ -247,8 +253,13 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     change: (value: Value | undefined) => Value | undefined,
     live: RecordView | undefined,
   ): Value | undefined {
-    const before = live && decodedValue(this.reading, key, live)
-    return Loads.outside(() => this.#keyspaces.merging(() => merged(change, before, this.name, key)))
+    // A cold value must miss here, where the write can still wait for it.
+    const stored = live && { bytes: live.bytes, valueStart: live.valueStart, valueBytes: live.valueBytes }
+    const { schema } = this.#options
+    // The function may read the store, which can reuse the record's memory.
+    const own = schema && live ? { bytes: copyValue(live), valueStart: 0, valueBytes: live.valueBytes } : stored
+    const read = (): Value | undefined => own && decodedValue(this.reading, key, own)
+    return Loads.outside(() => this.#keyspaces.merging(() => merged(change, read, schema, this.name, key)))
   }
 
   /** Makes a merge a write of the queue, which reads its record in its turn. */

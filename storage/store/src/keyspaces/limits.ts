@@ -8,6 +8,7 @@ export const shownCharsMax = 80
 
 export const defaultPageEntries = 100
 export const deletesPerBatch = 256
+export const migratedPerBatch = 128
 
 /** The engines' limit on a key. */
 export const entryBytesMax: number = 8 * 1024 + 64

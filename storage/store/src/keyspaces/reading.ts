@@ -4,6 +4,7 @@ import { type At, type Engine, Loads, type missed, published, type RecordView } 
 import { storeErrors } from '../errors.ts'
 import type { Pin } from '../history.ts'
 import type { ReadMeter } from '../read-meter.ts'
+import { membersOf, withDefaults } from './defaults.ts'
 import type { NamedKeyspace } from './keyspaces.ts'
 import { shown } from './schema.ts'
 import { badRecord } from './typed-rules.ts'
@@ -24,7 +25,7 @@ export interface State {
   release?(): void
 }
 
-type Codecs<Key, Value> = Pick<KeyspaceOptions<Key, Value>, 'key' | 'value'>
+type Codecs<Key, Value> = Pick<KeyspaceOptions<Key, Value>, 'key' | 'value' | 'schema'>
 
 export interface Reading<Key, Value> {
   readonly engine: Pick<Engine, 'get' | 'getAsync' | 'range' | 'rangeAsync'>
@@ -112,7 +113,7 @@ export function decodedValue<Key, Value>(
   { bytes, valueStart, valueBytes }: Pick<RecordView, 'bytes' | 'valueStart' | 'valueBytes'>,
 ): Value {
   try {
-    return codecs.value.decode(bytes, valueStart, valueBytes)
+    return withDefaults(codecs.value.decode(bytes, valueStart, valueBytes), membersOf(codecs.schema))
   } catch (cause) {
     throw badRecord(keyspace.record.name, shown(key), cause)
   }

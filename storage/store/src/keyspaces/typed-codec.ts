@@ -4,6 +4,7 @@ import { optionNames as commonOptionNames } from '../options.ts'
 import { writeOptionNames } from '../write-options.ts'
 
 export { storeErrors as argumentErrors } from '../errors.ts'
+export { sumOf } from './counters.ts'
 export { merged } from './merged.ts'
 export * from './typed-rules.ts'
 

@@ -3,7 +3,7 @@
 import type { Transaction } from '../transactions/types.ts'
 import type { BatchBuilder, ConditionOptions, DeleteOptions, ExpiryOptions, Snapshot, WriteOptions } from '../types.ts'
 import type { KeepExpiryOption, KeyspaceEntry, TypedEntry, TypedRange } from './codec-types.ts'
-import type { DatabaseKeyspace, IndexKey, IndexKeyRange, Listing } from './database-types.ts'
+import type { DatabaseKeyspace, IndexKey, IndexKeyRange, Listing, Migrating } from './database-types.ts'
 
 export type * from './codec-types.ts'
 
@@ -100,7 +100,8 @@ export interface KeyspaceTransaction<Key, Value, IndexName extends string = neve
 
 export interface TypedKeyspace<Key, Value, IndexName extends string = never>
   extends KeyspaceReader<Key, Value, IndexName>,
-    Pick<DatabaseKeyspace<Key, Value>, 'clear' | 'watch'> {
+    Pick<DatabaseKeyspace<Key, Value>, 'clear' | 'watch'>,
+    Migrating<Key, Value> {
   readonly name: string
   /**
    * Resolves to the revision of the write. Key and value are encoded before it returns.

@@ -1,0 +1,171 @@
+/** A change of schema: defaults on reads and in indexes, merges that leave other fields alone, and `migrate`. */
+
+import assert from 'node:assert/strict'
+import { randomUUID } from 'node:crypto'
+import { test } from 'node:test'
+import { type } from 'arktype'
+import { deleteRecord } from 'orbitkv'
+import * as v from 'valibot'
+import { z } from 'zod'
+import { openDatabases, placeNames } from './places.ts'
+
+const withDefaults = {
+  zod: z
+    .object({
+      title: z.string().transform((text) => `${text}!`),
+      priority: z.number().default(2),
+      labels: z.array(z.string()).default([]),
+      place: z
+        .object({ country: z.string().default('nl') })
+        .nullable()
+        .optional(),
+      items: z.array(z.object({ count: z.number().default(1) })).optional(),
+    })
+    .transform((issue) => issue),
+  valibot: v.object({
+    title: v.pipe(
+      v.string(),
+      v.transform((text) => `${text}!`),
+    ),
+    priority: v.optional(v.number(), 2),
+    labels: v.optional(v.array(v.string()), () => []),
+    place: v.nullish(v.object({ country: v.optional(v.string(), 'nl') })),
+    items: v.optional(v.array(v.object({ count: v.optional(v.number(), 1) }))),
+  }),
+  arktype: type({
+    title: type('string').pipe((text) => `${text}!`),
+    priority: 'number = 2',
+    labels: type('string[]').default(() => []),
+    'place?': type({ country: "string = 'nl'" }).or('null'),
+    'items?': type({ count: 'number = 1' }).array(),
+  }).pipe((issue) => issue),
+}
+
+for (const place of placeNames) {
+  test(`${place}: reads and indexes add the defaults of a schema, and change nothing else`, async (t) => {
+    const { db, other } = await openDatabases(t, place)
+    for (const [name, schema] of Object.entries(withDefaults)) {
+      await other.keyspace(name).put('a', { title: 'a', extra: 1, place: {}, items: [{}, { count: 3 }] })
+      await other.keyspace(name).put('b', { title: 'b', priority: 0, place: null })
+      const issues = db.keyspace<{ priority: number; labels: string[] }>(name, {
+        schema: schema as never,
+        indexes: { byPriority: { by: (issue) => issue.priority } },
+      })
+      const a = {
+        title: 'a',
+        extra: 1,
+        priority: 2,
+        labels: [],
+        place: { country: 'nl' },
+        items: [{ count: 1 }, { count: 3 }],
+      }
+      ;(await issues.get('a'))?.labels.push('not shared')
+      assert.deepEqual(await issues.get('a'), a, name)
+      assert.deepEqual(
+        (await issues.page()).entries.map(({ value }) => value),
+        [a, { title: 'b', priority: 0, labels: [], place: null }],
+      )
+      await issues.index('byPriority').ready()
+      assert.deepEqual((await issues.index('byPriority').get(2))?.value, a)
+      await issues.delete('a')
+      assert.equal(await issues.index('byPriority').count(), 1)
+    }
+  })
+
+  test(`${place}: an index leaves out a default that is random or a time`, async (t) => {
+    const { db, other } = await openDatabases(t, place)
+    await other.keyspace('posts').put('old', {})
+    const posts = db.keyspace('posts', {
+      schema: z.object({ id: z.string().default(randomUUID), at: z.date().default(() => new Date()) }),
+      indexes: { byId: { by: (post) => post.id }, byTime: { by: (post) => post.at } },
+    })
+    const counts = () => Promise.all([posts.index('byId').count(), posts.index('byTime').count()])
+    await Promise.all([posts.index('byId').ready(), posts.index('byTime').ready()])
+    assert.ok((await posts.get('old'))?.at instanceof Date)
+    assert.deepEqual(await counts(), [0, 0])
+    await posts.migrate((post) => post)
+    assert.deepEqual(await counts(), [1, 1])
+    assert.deepEqual(await posts.get('old'), await posts.get('old'))
+  })
+
+  test(`${place}: a merge leaves alone the fields that its function has not changed`, async (t) => {
+    const { db, other } = await openDatabases(t, place)
+    const schema = z.object({
+      title: z.string().transform((text) => text.replaceAll('&', '&amp;')),
+      cents: z.number().transform((euros) => euros * 100),
+      views: z.number(),
+      author: z.object({ name: z.string().trim() }),
+      links: z.array(z.object({ url: z.string() })),
+    })
+    const stored = {
+      title: 'Q&amp;A',
+      cents: 100,
+      views: 0,
+      isHidden: true,
+      author: { name: 'ann', age: 3 },
+      links: [{ url: 'a', rel: 'x' }],
+    }
+    await other.keyspace('posts').put('p', stored)
+    const posts = db.keyspace('posts', { schema })
+    const result = await posts.merge('p', (post) => {
+      post!.views++
+      post!.author.name = ' bob '
+      return { ...post!, links: [...post!.links, { url: 'b' }], typo: 1 }
+    })
+    const expected = { ...stored, views: 1, author: { name: 'bob', age: 3 }, links: [...stored.links, { url: 'b' }] }
+    assert.deepEqual([result, await posts.get('p')], [expected, expected])
+    await assert.rejects(
+      posts.merge('p', (post) => ({ ...post!, cents: post!.cents + 1 })),
+      { code: 'store.transformed_twice', message: /cents/ },
+    )
+    await assert.rejects(
+      posts.merge('p', (post) => ({ ...post!, views: 'many' as never })),
+      { code: 'store.invalid_value' },
+    )
+    assert.deepEqual(await posts.get('p'), expected)
+    assert.equal((await posts.merge('new', () => ({ ...stored, cents: 2 })))?.cents, 200)
+    const prices = db.keyspace('prices', { schema: schema.shape.cents })
+    assert.equal(await prices.increment('a'), 100)
+    await assert.rejects(prices.increment('a'), { code: 'store.transformed_twice' })
+  })
+
+  test(`${place}: migrate rewrites every record beside another writer, and can be stopped and run again`, async (t) => {
+    const { db, other } = await openDatabases(t, place)
+    type Old = { name?: string; title?: string; views: number }
+    const old = other.keyspace<Old>('posts')
+    const keys = Array.from({ length: 300 }, (_, at) => `p${at}`)
+    await Promise.all(keys.map((key) => old.put(key, { name: key, views: 0 }, { ttl: 3_600_000 })))
+    const posts = db.keyspace('posts', { schema: z.object({ title: z.string(), views: z.number() }) })
+    const change = ({ name, ...rest }: Old, key: string) => (key === 'p99' ? deleteRecord : { title: name!, ...rest })
+    const stopping = new AbortController()
+    const stopped = posts.migrate(
+      (post: Old, key) => {
+        stopping.abort()
+        return change(post, key)
+      },
+      { signal: stopping.signal },
+    )
+    await assert.rejects(stopped, { name: 'AbortError' })
+    assert.deepEqual(
+      [await old.get('p0'), await old.get('p98')],
+      [
+        { title: 'p0', views: 0 },
+        { name: 'p98', views: 0 },
+      ],
+    )
+    const [count] = await Promise.all([
+      posts.migrate(change),
+      ...keys.map((key) => old.merge(key, (post) => post && { ...post, views: post.views + 1 })),
+    ])
+    assert.equal(count, 300)
+    assert.deepEqual(
+      await old.getMany(keys),
+      keys.map((title) => (title === 'p99' ? undefined : { title, views: 1 })),
+    )
+    assert.ok((await posts.getEntry('p0'))?.expiresAt)
+    await assert.rejects(
+      posts.migrate(() => ({ title: 1 }) as never),
+      { code: 'store.invalid_value' },
+    )
+  })
+}
