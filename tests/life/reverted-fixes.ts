@@ -169,7 +169,7 @@ export const drilledFixes: Readonly<Record<string, readonly [DrilledCanary, ...E
   'restores-start-alike': [
     { drill: 'two restores of one backup share no position', violation: /reused position/ },
     'backup/src/restore.ts',
-    'stepAt(clock.now(), first)',
+    'revisionStepAt(clock.now(), first)',
     'historyRevisionStep',
   ],
   'lost-session-reads-on': [
