@@ -32,8 +32,8 @@ export async function orbitkvShop(checkout: string, place: Place, count: number,
       : asDatabase(await connect(url, { strict: true }))
   after(() => db.close())
   const indexes = {
-    byEmail: { by: (user: User) => user.email, unique: true },
-    byCity: { by: (user: User) => user.city },
+    byEmail: { fields: ['email'] as const, unique: true },
+    byCity: { fields: ['city'] as const },
   }
   const users = db.keyspace('users', { key: utf8, value: structured<User>(), indexes })
   const balances = db.keyspace('balances', { key: utf8, value: u64 })

@@ -5,6 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { open, utf8 } from 'orbitkv'
+import { connect } from 'orbitkv/client'
 import { RawClient } from '../redis/resp.ts'
 import { temporaryFolder } from '../support/files.ts'
 import { preferThisProcess, orbit as run, startServer } from '../support/orbit.ts'
@@ -65,4 +66,24 @@ test('an export notes that it omits typed keyspaces and orders', async (context)
   await run(['orders', 'replay', 'feed.csv', '--data', 'store'], { folder })
   const { stdout } = await run(['export', 'out.csv', '--json', '--data', 'store'], { folder })
   assert.match(JSON.parse(stdout).notes.join(), /not exported: the orders data.*not exported: the keyspace users/)
+})
+
+test('an import maintains an index of fields, and needs a server for a unique one on several shards', async (context) => {
+  const folder = temporaryFolder(context).path
+  const serve = () => startServer(['--data', join(folder, 'data'), '--shards', '3', '--http-port', '0'])
+  const importing = (target: string) => run(`import in.csv --key id --keyspace users ${target}`.split(' '), { folder })
+  const indexOn = async (url: string) => {
+    const client = await connect(url)
+    context.after(() => client.close())
+    return client.keyspace('users', { indexes: { byEmail: { fields: ['email'], unique: true } } }).index('byEmail')
+  }
+  const first = await serve()
+  await (await indexOn(first.listeners.http.url)).ready()
+  await first.stop()
+  writeFileSync(join(folder, 'in.csv'), 'id,email\nann,a@example.org\nbob,b@example.org\n')
+  assert.match((await importing('--data data')).stderr, /cli\.unique_across_shards/)
+  const second = await serve()
+  context.after(() => second.stop())
+  await importing(`--url ${second.listeners.http.url}`)
+  assert.equal((await (await indexOn(second.listeners.http.url)).get('b@example.org'))?.key, 'bob')
 })

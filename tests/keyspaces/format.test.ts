@@ -1,11 +1,12 @@
-/** The golden directories of docs/formats/keyspaces-v1.md and keyspaces-v2.md, read and written through the client. */
+/** The golden directories of docs/formats/keyspaces-v1.md, keyspaces-v2.md and keyspaces-v3.md, read and written through the client. */
 
 import assert from 'node:assert/strict'
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { asDatabase, type Database, jsonOf, open, utf8 } from 'orbitkv'
+import { asDatabase, type Database, jsonOf, open, openDatabase, type Store, utf8 } from 'orbitkv'
 import { connect } from 'orbitkv/client'
+import { z } from 'zod'
 import { root, temporaryFolder } from '../support/files.ts'
 import { definition } from './programs.ts'
 
@@ -43,5 +44,33 @@ for (const side of ['owner', 'client'] as const) {
     await users.delete('bob')
     await users.index('email').ready()
     assert.equal((await users.index('email').get('same'))?.key, 'ann')
+  })
+}
+
+for (const side of ['owner', 'client'] as const) {
+  test(`the indexes of fields of format 3 are maintained for the ${side}, and need no rebuild`, async (t) => {
+    const db = await openDatabase((await share(t, 'keyspaces-v3'))[side] as Store)
+    const unaware = db.keyspace('users')
+    await assert.rejects(unaware.put('cy', { account: { email: 'ANN@example.org' } }), { code: 'store.not_unique' })
+    await unaware.put('cy', { tags: ['y'] })
+    const snapshot = await db.snapshot()
+    const users = db.keyspace<unknown>('users', {
+      schema: z.looseObject({ rank: z.number().default(2) }),
+      indexes: {
+        byEmail: { fields: ['account.email'], unique: true, ignoreCase: true },
+        byTag: { fields: ['tags', 'rank'], multiEntry: true },
+      },
+    })
+    // An index that was built anew could not be read at the earlier snapshot.
+    assert.equal((await users.at(snapshot).index('byEmail').get('bob@example.org'))?.key, 'bob')
+    const { entries } = await users
+      .at(snapshot)
+      .index('byTag')
+      .page({ prefix: ['y'], gte: [2] })
+    assert.deepEqual(
+      entries.map(({ key }) => key),
+      ['ann', 'cy', 'bob'],
+    )
+    snapshot.close()
   })
 }

@@ -100,6 +100,8 @@ export type {
 } from '@orbitkv/store'
 export { cachedBytes, deleteRecord, transactionLimits } from '@orbitkv/store'
 export type {
+  ElementsIn,
+  IndexKeysOf,
   OrbitBatch,
   OrbitDatabase,
   OrbitIndex,
@@ -128,8 +130,14 @@ export type {
   DatabaseKeyspaceReads,
   DatabaseSnapshot,
   DatabaseTransaction,
+  ElementsOf,
+  FieldPath,
+  FieldsIndex,
+  IndexDefinition,
   IndexKey,
+  IndexKeyOf,
   IndexKeyRange,
+  IndexRangeOf,
   KeepExpiryOption,
   KeyLifetime,
   KeyspaceChange,
@@ -140,8 +148,11 @@ export type {
   KeyspaceWatchOptions,
   MigrateOptions,
   Migrating,
+  NextPart,
   PageCursor,
+  PageOptions,
   PartialDefinition,
+  ReadyOptions,
   TypedPage,
 } from '@orbitkv/store/typed-codec'
 export { withEntries } from '@orbitkv/store/typed-codec'

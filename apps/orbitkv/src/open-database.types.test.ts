@@ -62,7 +62,8 @@ export async function programs(db: OrbitDatabase): Promise<void> {
     value: u64,
     indexes: { byDay: { by: (_, [, day]) => day } },
   })
-  hasType<OrbitKeyspace<number, [page: string, day: number], 'byDay'>>()(visits)
+  visits satisfies OrbitKeyspace<number, [page: string, day: number], 'byDay'>
+  hasType<[page: string, day: number] | undefined>()((await visits.index('byDay').get(1))?.key)
   hasType<number>()(await db.transact((tx) => visits.in(tx).count({ prefix: ['home'] })))
   const snapshot = await db.snapshot()
 

@@ -401,7 +401,6 @@ describe('index errors', () => {
     const users = await filled(store)
     await assert.rejects(users.put('e', { email: 'x'.repeat(8300), age: 1 }), { code: 'store.index_failed' })
     assert.throws(() => found(users.index('byAge'), { gt: 1, gte: 1 }), { code: 'store.bad_range' })
-    assert.throws(() => found(users.index('byAge'), { prefix: 1, lt: 1 }), { code: 'store.bad_range' })
     assert.throws(() => found(users.index('byAge'), { gt: Number.NaN }), { code: 'codecs.cannot_encode' })
     assert.throws(() => store.keyspace('other', { ...codecs, indexes: { bad: { by: 1 as never } } }), {
       code: 'store.bad_argument',

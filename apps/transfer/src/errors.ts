@@ -9,6 +9,10 @@ export const cliErrors = defineErrors('cli', {
     retry: 'no',
     text: '{what} is not {encoding}: {given}; write it in {encoding}, or leave out --{encoding}',
   },
+  unique_across_shards: {
+    retry: 'no',
+    text: 'the keyspace has a unique index, which only a running server can check across shards; start it, and pass --url',
+  },
   bad_url: { retry: 'no', text: 'invalid URL {url}: {fault}; expected redis://HOST:PORT' },
   no_key_column: {
     retry: 'no',

@@ -2,10 +2,11 @@
 
 import { type Change, gather } from '@orbitkv/engine'
 import { type Acknowledgement, routingErrors, type SlotMap } from '@orbitkv/routing'
-import type { Shard } from '@orbitkv/shard'
+import { loadAndRun, type Shard } from '@orbitkv/shard'
 import { type ShardOwner, storeErrors } from '@orbitkv/store'
 import { checkSize, coordinate, type Decision, type Part, type Vote } from '@orbitkv/transactions'
 import { kvErrors } from './errors.ts'
+import { fieldClaimsOf, fieldEntrySizes, uniqueFieldsOf } from './indexes/field-claims.ts'
 import { checkWritable, isHeldInLog } from './indexes/updates.ts'
 import { lockedKeysOf } from './locked-keys.ts'
 import {
@@ -46,13 +47,17 @@ const recordOverheadBytes = 64
 
 export async function writeAcrossShards(
   shard: Shard,
-  write: Write,
+  given: Write,
   acknowledgement: Acknowledgement,
   apply: (work: Work, records: readonly Change[]) => void,
 ): Promise<WriteResult> {
   const { owner } = shard.store
+  const claims = fieldClaimsOf(owner, given.mutations).map((claim) => ({ ...claim, isOwn: false }))
+  const write = claims.length === 0 ? given : { ...given, conditions: [...given.conditions, ...claims] }
   const { parts, checks } = partsOf(shard, write)
   const receipt = receiptOf(write)
+  const plannedFor = uniqueFieldsOf(owner, given.mutations)
+  let isOutdated = false
   const decide = (
     votes: readonly Vote<Findings>[],
     records: readonly Change[] | undefined,
@@ -61,6 +66,9 @@ export async function writeAcrossShards(
     // Another copy of the request may have been decided while this one waited.
     const recorded = recall(owner, receipt)
     if (recorded !== undefined) return { isCommitted: false, value: recorded }
+    // An index may have been declared or dropped before this shard's part had its locks.
+    isOutdated = uniqueFieldsOf(owner, given.mutations) !== plannedFor
+    if (isOutdated) return { isCommitted: false, value: votes[0].value }
     const value = records === undefined ? votes.at(-1)!.value : tally(write, votes, owner.revision + 1)
     const receipts = receipt === undefined ? [] : [receipt.toChange(value, owner.now())]
     const isCommitted = records !== undefined && value.failedCondition < 0
@@ -80,6 +88,7 @@ export async function writeAcrossShards(
         ticket: write.ticket,
         decide,
       })
+  if (isOutdated) return loadAndRun(shard, () => writeAcrossShards(shard, given, acknowledgement, apply))
   const { revision, deleted, failedCondition } = recorded ?? outcome!.value
   if (failedCondition >= 0) return { revision, deleted, failedCondition }
   const revisions = outcome?.isCommitted
@@ -111,6 +120,8 @@ export function vote(shard: Shard, work: Work): Vote<Findings> {
       partBytes += indexKey.length + key.length + recordOverheadBytes
     }
   }
+  for (const mutation of mutations)
+    for (const bytes of fieldEntrySizes(owner, mutation)) partBytes += bytes + recordOverheadBytes
   for (const { kind, key, value, lease } of changes) {
     // The store may add two records that repeat the key: its old and its new entry in the expiry or lease index.
     partBytes += 3 * (key.length + recordOverheadBytes) + value.length
@@ -195,7 +206,13 @@ function partsOf(
   }
   for (const [index, condition] of conditions.entries()) {
     if ('claimed' in condition) {
-      for (const id of map.shards) lockUnique(id, condition.claimed).conditions.push([index, condition])
+      // A client's mutation names the values that it locks. For an index of fields, the claim does so.
+      const home = condition.isOwn === undefined ? undefined : map.shardOfKey(condition.claimant)
+      for (const id of map.shards)
+        lockUnique(id, condition.claimed).conditions.push([
+          index,
+          id === home ? { ...condition, isOwn: true } : condition,
+        ])
       continue
     }
     const slot = slotOfRead(condition)

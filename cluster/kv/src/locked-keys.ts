@@ -6,6 +6,7 @@
 import { crc32 } from 'node:zlib'
 import { toLatin1 } from '@orbitkv/bytes/portable'
 import type { LockedKeys } from '@orbitkv/shard'
+import { hashOfFields } from './indexes/entries.ts'
 import type { Condition, Get, KvRequest, Mutation, NamedKeyspace, Scan } from './messages.ts'
 
 type Written = Pick<Mutation, 'keyspace' | 'key' | 'indexed'>
@@ -56,8 +57,13 @@ export function lockedKeysOf(mutations: readonly Written[], read: readonly (Cond
   }
   for (const one of read) {
     if ('key' in one) reads.push(spaceOf(one.keyspace) + toLatin1(one.key))
-    else if ('claimed' in one) reads.push(spaceOf(one.keyspace, 'values', one.index.name) + toLatin1(one.claimed))
-    else {
+    else if ('claimed' in one) {
+      const names = one.isOwn ? writes : reads
+      names.push(spaceOf(one.keyspace, 'values', one.index.name) + toLatin1(one.claimed))
+    } else {
+      // A write does not name its entries in an index of fields, so a read of that index takes all keys of the keyspace.
+      if (one.index !== undefined && hashOfFields.test(one.index.name))
+        ranges.push([spaceOf(one.keyspace), spaceOf(one.keyspace) + beyondBytes])
       const { gte, lt } = one.range
       const space = one.index === undefined ? spaceOf(one.keyspace) : spaceOf(one.keyspace, 'entries', one.index.name)
       ranges.push([space + toLatin1(gte), space + (lt === undefined ? beyondBytes : toLatin1(lt))])

@@ -157,6 +157,8 @@ export interface Claim {
   readonly claimed: Uint8Array
   /** The key of the record that makes the claim. */
   readonly claimant: Uint8Array
+  /** Set by the coordinator for an index of fields: whether the claimant is on the shard that gets this copy of the claim. */
+  readonly isOwn?: boolean
 }
 
 export type Condition = KeyCondition | RangeCondition | Claim
@@ -299,7 +301,7 @@ export type KeyspaceRequest = { readonly kind: 'keyspace'; readonly keyspace: Na
       readonly after?: string | undefined
       readonly source?: number | undefined
     }
-  | { readonly action: 'drop'; readonly name: string }
+  | { readonly action: 'drop'; readonly name: string; readonly kept?: string | undefined }
 )
 
 /** One shard's reply to a `KeyspaceRequest`. */
@@ -311,6 +313,10 @@ export interface KeyspaceState {
     readonly isRebuilding?: boolean
     readonly source?: number
     readonly filledTo?: string
+    readonly scanned?: number
+    readonly isChecked?: boolean
+    /** What has stopped the build of an index of fields. */
+    readonly failure?: PlainError
   })[]
   /** The index that was last dropped under each name. */
   readonly dropped?: readonly IndexIdentity[]

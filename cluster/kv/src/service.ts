@@ -20,6 +20,8 @@ import { changesOf, type Findings, vote, type Work, writeAcrossShards } from './
 import { failedOutcome, kvErrors } from './errors.ts'
 import { changesIndexes, runKeyspaceRequest } from './indexes/build.ts'
 import { indexesOf } from './indexes/entries.ts'
+import { checkFieldClaims, fieldClaimsOf, hasUniqueFields, isAdded } from './indexes/field-claims.ts'
+import { runBatchSeparately, writeGroupSeparately } from './indexes/separate-writes.ts'
 import { checkWritable } from './indexes/updates.ts'
 import { accessKeyOf } from './keyspaces.ts'
 import { LaneRecord } from './lane-record.ts'
@@ -169,12 +171,10 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     if (isAtomic && locks.isEmpty && this.#ownsAll('all')) return this.#run(request, call)
     const slots = isAtomic ? slotsOf(request) : (call.slots ?? [])
     if (request.kind === 'writes' && isAtomic && !this.#ownsAll(slots))
-      return refuseWriteGroup(shard.store.owner, request.writes, request.lane)
-    if (request.kind === 'write' && !this.#ownsAll(slots)) {
-      // The other shards may not have run the earlier writes.
-      if (request.order?.after !== undefined && !receiptOf(request)?.find(shard.store.owner)) throw outOfOrder()
-      return this.#writeAcrossShards(request, call)
-    }
+      return (
+        this.#writeGroupSeparately(request, call) ?? refuseWriteGroup(shard.store.owner, request.writes, request.lane)
+      )
+    if (request.kind === 'write' && !this.#ownsAll(slots)) return this.#writeAcrossShards(request, call)
     if (locks.isEmpty || call.consistency !== 'strong') return this.#run(request, call)
     if (request.kind === 'keyspace' && changesIndexes(request)) return this.#runLocked(request, call, 'all')
     if (!readsNewestKeys(request)) return this.#run(request, call)
@@ -215,14 +215,18 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       case 'get':
         return entryOf(request, findRecord(store.owner, request, this.#state(request.at, call)))
       case 'write':
-        return this.#writeGivingWay(request, call)
+        return this.#claimsElsewhere(request)
+          ? this.#writeAcrossShards(request, call)
+          : this.#writeGivingWay(request, call)
       case 'writes':
-        return this.#writeGroup(request)
+        return this.#writeGroupSeparately(request, call) ?? this.#writeGroup(request)
       case 'keyspace':
         return runKeyspaceRequest(this.#shard, request)
       case 'token':
         return runTokenRequest(store.owner, request)
       case 'batch':
+        if (!this.isRead(request) && this.#mayClaimElsewhere(request))
+          return runBatchSeparately(this.#shard, request.requests, call)
         return this.#batch(request.requests, call)
       case 'scan':
         return scanInSlices(this.#shard, request.scan, this.#state(request.at, call))
@@ -276,7 +280,29 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     const { result, changes } = applyWrite(this.#shard, write)
     if (isInOrder) this.#order.noteRun(write.order)
     this.#announce(changes)
+    checkFieldClaims(this.#shard.store.owner, write.mutations, write.conditions.length, result)
     return result
+  }
+
+  /** Whether a request writes to a keyspace with a unique index of fields, whose values other shards may hold. */
+  #mayClaimElsewhere(request: KvRequest): boolean {
+    if (this.#ownsAll('all')) return false
+    const { owner } = this.#shard.store
+    if (request.kind === 'batch') return writesOf(request).some((write) => this.#mayClaimElsewhere(write))
+    return keysOf(request).some((key) => hasUniqueFields(owner, key))
+  }
+
+  #claimsElsewhere(write: Write): boolean {
+    const { owner } = this.#shard.store
+    return (
+      this.#mayClaimElsewhere(write) && fieldClaimsOf(owner, write.mutations).some((claim) => isAdded(owner, claim))
+    )
+  }
+
+  /** Its writes may be waiting for other shards, so the request does not count as run, and no later one may start early. */
+  #writeGroupSeparately(request: Extract<KvRequest, { kind: 'writes' }>, call: Call): Promise<Outcome[]> | undefined {
+    if (!this.#mayClaimElsewhere(request)) return undefined
+    return writeGroupSeparately(this.#shard, request, call, this.#order.allows(request.order))
   }
 
   #writeGroup({ writes, lane, order }: Extract<KvRequest, { kind: 'writes' }>): Outcome[] {
@@ -309,13 +335,16 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   /** A merge spans shards if it claims a unique value. The votes have noted its outcome. */
   async #writeAcrossShards(write: Write, { acknowledgement }: Call): Promise<WriteResult> {
     const shard = this.#shard
-    // A client may have guessed that its key is new. Its overwrite must not depend on the shards that a claim needs.
     const { owner } = shard.store
+    // The other shards may not have run the earlier writes.
+    if (write.order?.after !== undefined && !receiptOf(write)?.find(owner)) throw outOfOrder()
+    // A client may have guessed that its key is new. Its overwrite must not depend on the shards that a claim needs.
     const [only, other] = write.mutations
     if (write.intent && other === undefined && only?.indexed?.replaces === 0 && write.conditions.every(isClaim)) {
       if (!receiptOf(write)?.find(owner)) checkWritable(owner, only)
     }
     const result = await writeAcrossShards(shard, write, acknowledgement, (work, records) => this.apply(work, records))
+    checkFieldClaims(owner, write.mutations, write.conditions.length, result)
     if (write.giveWayMs && result.failedCondition < 0) await giveWay(shard, write, write.giveWayMs)
     return result
   }

@@ -15,6 +15,7 @@ import type { Shard } from '@orbitkv/shard'
 import type { ShardOwner } from '@orbitkv/store'
 import { failedOutcome, kvErrors } from './errors.ts'
 import { counterBytesMax, encodedSum } from './increment.ts'
+import { checkFieldClaims, fieldClaimsOf, hasUniqueFields, refusalOf } from './indexes/field-claims.ts'
 import { checkWritable, hashOf, isUnclaimed } from './indexes/updates.ts'
 import { type IndexedResult, LaneRecord } from './lane-record.ts'
 import type {
@@ -60,7 +61,7 @@ export function applyWriteGroup(
     try {
       if (cold !== undefined) throw cold
       const [first] = run
-      const planned = first.op === 'write' ? planAtomic(shard, first, results) : plan(owner, run as KeyWrite[])
+      const planned = first.op === 'write' ? planAtomic(shard, first, results) : plan(shard, run as KeyWrite[])
       appendWithRecord(owner, planned.changes, record?.changeWith(planned.results))
       for (const [index, result] of planned.results) {
         const isCarried = result.isStale && result.found
@@ -82,21 +83,38 @@ export function applyWriteGroup(
   if (open.length === 1) apply(open)
   else for (const run of distinctRuns(open)) apply(run)
   const refusal = hasEnded ? failedOutcome(kvErrors.long_counter({ max: counterBytesMax })) : undefined
-  return { outcomes: writes.map(({ index }) => failures.get(index) ?? outcomeOf(results.get(index), refusal)), changes }
+  const outcomes = writes.map(
+    (write) => failures.get(write.index) ?? outcomeOf(owner, write, results.get(write.index), refusal),
+  )
+  return { outcomes, changes }
 }
 
 /** The outcomes of a group with keys of other shards. It may have run before a split, and can never run now. */
 export function refuseWriteGroup(owner: ShardOwner, writes: readonly GroupMember[], lane: Lane | undefined): Outcome[] {
   const results = lane && new LaneRecord(owner, lane).results
   const refusal = failedOutcome(kvErrors.spans_shards())
-  return writes.map(({ index }) => outcomeOf(results?.get(index), refusal))
+  return writes.map((write) => outcomeOf(owner, write, results?.get(write.index), refusal))
 }
 
 /** `refusal` is the outcome of a write that was not run. */
-function outcomeOf(result: WriteResult | undefined, refusal: Outcome | undefined): Outcome {
-  if (result !== undefined && !result.isTooLong) return { value: result }
-  assert(refusal !== undefined, 'a write has a result unless its group was refused')
-  return refusal
+function outcomeOf(
+  owner: ShardOwner,
+  write: GroupMember,
+  result: WriteResult | undefined,
+  refusal: Outcome | undefined,
+): Outcome {
+  if (result === undefined || result.isTooLong) {
+    assert(refusal !== undefined, 'a write has a result unless its group was refused')
+    return refusal
+  }
+  if (result.failedCondition < 0 || write.op === 'increment') return { value: result }
+  try {
+    if (write.op === 'write') checkFieldClaims(owner, write.mutations, write.conditions.length, result)
+    else checkFieldClaims(owner, [write], 1, result)
+    return { value: result }
+  } catch (error) {
+    return failedOutcome(error)
+  }
 }
 
 /** Loads what a group reads apart from the headers of its keys, because a disk read after the first write would block. */
@@ -105,6 +123,15 @@ export function loadWriteGroup(shard: Shard, writes: readonly GroupMember[]): vo
   const reads = writes.flatMap<Condition | Increment>((write) =>
     write.op === 'write' ? write.conditions : write.op === 'increment' ? write : [],
   )
+  const puts = writes.flatMap((write) => (write.op === 'write' ? write.mutations : write.op === 'put' ? write : []))
+  gather(puts.length, (at) => {
+    try {
+      for (const claim of fieldClaimsOf(owner, [puts[at]])) isUnclaimed(shard, claim, [])
+    } catch (error) {
+      // The write itself reports a value that cannot be indexed.
+      if (!hasCode(error, 'store.index_failed')) throw error
+    }
+  })
   gather(reads.length, (at) => {
     const read = reads[at]
     if ('claimed' in read) isUnclaimed(shard, read, [])
@@ -113,10 +140,19 @@ export function loadWriteGroup(shard: Shard, writes: readonly GroupMember[]): vo
   })
 }
 
-function plan(owner: ShardOwner, run: readonly (KeyWrite | Increment)[]): Plan {
+function plan(shard: Shard, run: readonly (KeyWrite | Increment)[]): Plan {
+  const { owner } = shard.store
   const changes: Change[] = []
+  // This throws if two of the writes have the same unique value, and they are then run one at a time.
+  if (run.length > 1)
+    fieldClaimsOf(
+      owner,
+      run.filter((write) => write.op === 'put'),
+    )
   const planned = run.map((write) => {
-    const { result, change } = write.op === 'increment' ? planIncrement(owner, write) : planKeyWrite(owner, write)
+    const { result, change } = write.op === 'increment' ? planIncrement(owner, write) : planKeyWrite(shard, write)
+    // An earlier write of the run may give up the value, which shows once they are run one at a time.
+    if (result.failedCondition > 0 && run.length > 1) checkFieldClaims(owner, [write as KeyWrite], 1, result)
     if (change !== undefined) changes.push(change)
     return { result, change }
   })
@@ -133,11 +169,17 @@ interface Planned {
   readonly change: Change | undefined
 }
 
-function planKeyWrite(owner: ShardOwner, write: KeyWrite): Planned {
+function planKeyWrite(shard: Shard, write: KeyWrite): Planned {
+  const { owner } = shard.store
   checkWritable(owner, write)
   const found = write.ifRevision === undefined ? undefined : revisionOf(owner, write)
   if (found !== write.ifRevision)
     return { result: { revision: found as number, deleted: 0, failedCondition: 0 }, change: undefined }
+  if (hasUniqueFields(owner, write)) {
+    // The first condition of such a write is its `ifRevision`.
+    const refusal = refusalOf(shard, fieldClaimsOf(owner, [write]), [write], 1)
+    if (refusal !== undefined) return { result: refusal, change: undefined }
+  }
   const change = toChange(owner, write)
   return { result: { revision: 0, deleted: change?.kind === 'delete' ? 1 : 0, failedCondition: -1 }, change }
 }
@@ -172,7 +214,7 @@ function planAtomic(shard: Shard, write: GroupedWrite, results: ReadonlyMap<numb
 }
 
 /** The client could not know the revision of the write before this one, so it has sent any number but 0 for it. */
-function following(
+export function following(
   { conditions, mutations }: GroupedWrite,
   revision: number,
 ): Pick<GroupedWrite, 'conditions' | 'mutations'> {

@@ -8,8 +8,9 @@ import { hasCode } from '@orbitkv/base'
 import { compareKeys } from '@orbitkv/bytes'
 import { type Change, copyValue, deleteChange, isAbandonedRevision, putChange } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
-import { type ShardOwner, suppliedUpdates } from '@orbitkv/store'
+import { claimedPuts, type ShardOwner, suppliedUpdates } from '@orbitkv/store'
 import { validEntries } from './indexes/entries.ts'
+import { fieldClaimsOf, hasUniqueFields, refusalOf } from './indexes/field-claims.ts'
 import { checkWritable, isUnclaimed, lastPerKey } from './indexes/updates.ts'
 import { keyspaceNumber, keyspaceToRead, keyspaceToWrite } from './keyspaces.ts'
 import type { Condition, KeyCondition, Keyed, Mutation, RangeCondition, Write, WriteResult } from './messages.ts'
@@ -49,6 +50,8 @@ export function planWrite(
   const failedCondition = conditions.findIndex((condition) => !holds(shard, condition, mutations))
   const failed = failedCondition < 0 ? undefined : conditions[failedCondition]
   if (failed === undefined) for (const mutation of mutations) checkWritable(owner, mutation)
+  const refusal = failed ? undefined : refusalOf(shard, fieldClaimsOf(owner, mutations), mutations, conditions.length)
+  if (refusal !== undefined) return { result: refusal, changes: [] }
   const changes = failed === undefined ? toChanges(owner, mutations) : []
   const revision = failed === undefined ? owner.revision + Math.min(changes.length, 1) : revisionOf(owner, failed)
   const deleted = changes.filter(({ kind }) => kind === 'delete').length
@@ -93,10 +96,10 @@ export function toChange(owner: ShardOwner, mutation: Mutation): Change | undefi
   if (mutation.op === 'delete') return record && deleteChange(keyspace, key)
   const kept = mutation.keepExpiry === true ? record : undefined
   const { value, ttl, lease = kept?.lease ?? 0 } = mutation
-  return putChange(keyspace, key, value, {
-    expiresAt: ttl === undefined ? (kept?.expiresAt ?? 0) : owner.now() + ttl,
-    lease,
-  })
+  const expiresAt = ttl === undefined ? (kept?.expiresAt ?? 0) : owner.now() + ttl
+  const change = putChange(keyspace, key, value, { expiresAt, lease })
+  if (hasUniqueFields(owner, mutation)) claimedPuts.add(change)
+  return change
 }
 
 export function revisionOf(owner: ShardOwner, condition: Keyed | Condition): number {

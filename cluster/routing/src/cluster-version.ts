@@ -14,6 +14,8 @@ export const clusterVersions = {
   storedUsers: 9,
   /** A run holds its actor, cancels its children, and gets signals that overtake messages. */
   heldRuns: 9,
+  /** Shards maintain indexes of fields, and claim their unique values. */
+  fieldIndexes: 9,
 } as const
 
 /** The version of the last release, which is the oldest whose nodes can run beside this one. */

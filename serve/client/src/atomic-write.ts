@@ -39,7 +39,7 @@ export function writeAtomically(
   const { transport, turns } = remote
   const { operations } = write
   const hashes = operations.map(({ keyspace, key }) => hashOf(keyspace, key))
-  const isIndexed = operations.some(({ keyspace }) => keyspace && remote.declarations.get(keyspace.name)?.indexes.size)
+  const isIndexed = operations.some(({ keyspace }) => keyspace && remote.declarations.get(keyspace.name)?.isIndexed)
   const kind = write.intent === 'transaction' ? 'commit' : isIndexed ? 'indexed' : 'batch'
   const timeoutMs = transport.timeoutOf(options)
   if (isIndexed) {

@@ -8,18 +8,13 @@ import type { Client } from './types.ts'
 export function databaseOf(given: Client, close: () => Promise<void>): OrbitDatabase {
   const client = given as RemoteClient
   return sealed<Omit<OrbitDatabase, '~sealed'>, 'database'>({
-    keyspace: <Value, Key, IndexName extends string, Input>(
+    keyspace: <Value, Key, IndexName extends string, Input, Indexes>(
       name: string,
-      options?: OrbitKeyspaceOptions<Value, Key, IndexName, Input>,
+      options?: OrbitKeyspaceOptions<Value, Key, IndexName, Input, Indexes>,
     ) => {
       const keyspace: OrbitKeyspace<Value, Key> = client.keyspace<Key, Value>(name, options)
-      // A write takes the input of the schema, which the keyspace validates.
-      return keyspace as OrbitKeyspace<Value, Key, IndexName, Value & Input> as OrbitKeyspace<
-        Value,
-        Key,
-        IndexName,
-        Input
-      >
+      // A write takes the input of the schema, which the keyspace validates. The types of index keys only narrow the calls.
+      return keyspace as never
     },
     batch: () => client.batch(),
     transact: (run, options) => client.transact(run, options),

@@ -20,6 +20,8 @@ export class Declaration {
   declare readonly keyspace: NamedKeyspace
   /** For each index, the keyspace definition that declared it last. */
   readonly indexes: Map<string, KeyspaceDefinition<unknown, unknown, string>> = new Map()
+  /** Whether a write must first declare an index, or must carry entries. The server maintains a declared index of fields. */
+  declare isIndexed: boolean | undefined
   /** For each value codec, its comparison with the stored one: first for reads, and then for writes. */
   readonly #codecs = new Map<string, Comparison>()
 

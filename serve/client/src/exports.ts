@@ -10,6 +10,8 @@ export type {
   DatabaseKeyspace,
   DatabaseSnapshot,
   DatabaseTransaction,
+  FieldsIndex,
+  IndexDefinition,
   IndexKey,
   IndexKeyRange,
   KeepExpiryOption,
@@ -17,7 +19,9 @@ export type {
   KeyspaceDefinition,
   KeyspaceWatch,
   MigrateOptions,
+  PageOptions,
   PartialDefinition,
+  ReadyOptions,
   TypedPage,
 } from '@orbitkv/store/typed-rules'
 export { deleteRecord, withEntries } from '@orbitkv/store/typed-rules'

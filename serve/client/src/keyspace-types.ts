@@ -68,8 +68,16 @@ export interface KeyspaceBatch<Key, Value> {
 
 export interface KeyspaceTransaction<Key, Value, IndexName extends string = never>
   extends KeyspaceReader<Key, Value, IndexName> {
-  /** Buffers a put until the transaction commits. */
-  put(key: Key, value: Value, options?: ExpiryOptions & KeepExpiryOption): void
+  /** Buffers a put until the transaction commits. With `ifAbsent`, the transaction fails with `store.conflict` if the key exists. */
+  put(key: Key, value: Value, options?: ExpiryOptions & KeepExpiryOption & { readonly ifAbsent?: boolean }): void
+  /** Reads the key, buffers the result of `change` as the keyspace's `merge` would store it, and resolves to that. */
+  merge(
+    key: Key,
+    change: (value: Value | undefined) => Value | undefined,
+    options?: ExpiryOptions,
+  ): Promise<Value | undefined>
+  /** Adds `by` (default 1) and resolves to the sum. A missing key counts as 0. */
+  increment(key: Key, by?: Value & (number | bigint), options?: ExpiryOptions): Promise<Value>
   /** Buffers a delete until the transaction commits. */
   delete(key: Key): void
 }

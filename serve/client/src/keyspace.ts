@@ -14,7 +14,7 @@ import {
   type KeyspaceDefinition,
   type KeyspaceEntry,
   type MigrateOptions,
-  type PageCursor,
+  type PageOptions,
   sealed,
   shown,
   type TypedPage,
@@ -109,7 +109,7 @@ export class TypedReader<Key, Value>
       rangeAsync: range,
       count: (options) => this.#track(load().then((index) => index.count(options))),
       page: (options) => this.#track(load().then((index) => index.page(options))),
-      ready: async () => (await load()).ready(),
+      ready: async (options) => (await load()).ready(options),
     })
   }
 
@@ -151,7 +151,7 @@ export class TypedReader<Key, Value>
     return this.#track(this.loadQueries().then((queries) => queries.count(this, options)))
   }
 
-  async page(options?: TypedRange<Key> & ReadOptions & PageCursor): Promise<TypedPage<Key, Value>> {
+  async page(options?: TypedRange<Key> & ReadOptions & PageOptions<Key, Value>): Promise<TypedPage<Key, Value>> {
     return this.#track(this.loadQueries().then((queries) => queries.page(this, options)))
   }
 
@@ -208,7 +208,10 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     const known = remote.declarations.get(name)
     const declaration =
       known?.keyspace.keyCodec === keyspace.keyCodec && known ? known : new Declaration(remote, keyspace)
-    for (const index of Object.keys(options.indexes ?? {})) declaration.indexes.set(index, options as never)
+    for (const index of Object.keys(options.indexes ?? {})) {
+      declaration.indexes.set(index, options as never)
+      declaration.isIndexed = true
+    }
     // A handle with a wrong key codec must not displace the indexes of the right one.
     if (!known?.indexes.size || declaration.indexes.size > 0) remote.declarations.set(name, declaration)
     super(declaration, options, raw)
@@ -218,14 +221,14 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   }
 
   async put(key: Key, value: Value, options: PutOptions & KeepExpiryOption = {}): Promise<number> {
-    const [encodedKey, encoded] = this.#encode(key, value)
+    const [encodedKey, encoded] = this.encode(key, value)
     const { batcher } = this.#remote
     const ifRevision = checkPut(options, 'a typed put')
     const { ttl, lease } = options
     const keepExpiry = options.keepExpiry || undefined
     const keyspace = this.#keyspace
     const checking = this.codecChecked(true)
-    if (checking === undefined && this.declaration.indexes.size === 0) {
+    if (checking === undefined && !this.declaration.isIndexed) {
       const operation = {
         op: 'put',
         keyspace,
@@ -244,7 +247,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
 
   async delete(key: Key, options: DeleteOptions = {}): Promise<boolean> {
     const encoded = this.codecs.key.encode(key)
-    if (this.declaration.indexes.size === 0) return this.#raw.delete(encoded, options)
+    if (!this.declaration.isIndexed) return this.#raw.delete(encoded, options)
     const operation = deleteOperation(this.#keyspace, encoded)
     return (await this.#writeIndexed(operation, checkDelete(options), options)).deleted === 1
   }
@@ -284,7 +287,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       throw clientErrors.bad_argument({ name: 'batch', expected: 'one of client.batch()' })
     const view: KeyspaceBatch<Key, Value> = {
       put: (key, value, options) => {
-        shared.putIn(this.#keyspace, ...this.#encode(key, value), options).waitFor(this.codecChecked(true))
+        shared.putIn(this.#keyspace, ...this.encode(key, value), options).waitFor(this.codecChecked(true))
         return view
       },
       delete: (key, ignored?: never) => shared.deleteIn(this.#keyspace, this.codecs.key.encode(key), ignored) && view,
@@ -314,7 +317,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     const add = (value: Value | undefined): Value =>
       this.loadQueries.loaded!.sumOf(this.name, codec, key, value, by) as Value
     const step = by === undefined ? '' : typeof by === 'bigint' ? `${by}n` : Number.isFinite(by) ? `${by}` : undefined
-    const isPlain = isBuiltIn(codec) && schema === undefined && this.declaration.indexes.size === 0
+    const isPlain = isBuiltIn(codec) && schema === undefined && !this.declaration.isIndexed
     const merge = this.#mergeOf(key, add, options)
     // Behind a merge, which may be giving way, it would hold up the commit of the transaction.
     const isFree = turns.last.get(hashOf(this.#keyspace, merge.bytes))?.kind !== 'merge'
@@ -365,14 +368,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   in(tx: Transaction | OrbitTransaction): KeyspaceTransaction<Key, Value, string> & TypedReader<Key, Value> {
     if (!isTransaction(tx)) throw clientErrors.bad_argument({ name: 'tx', expected: 'that of client.transact()' })
     const raw = tx.in(this.#keyspace)
-    const writes: Pick<KeyspaceTransaction<Key, Value>, 'put' | 'delete'> = {
-      put: (key, value, options) => {
-        raw.put(...this.#encode(key, value), options)
-        const checking = this.codecChecked(true)
-        if (checking !== undefined) raw.execution.checks.add(checking)
-      },
-      delete: (key, ignored?: never) => raw.delete(this.codecs.key.encode(key), ignored),
-    }
+    const writes = this.loadQueries.loaded!.writesIn(this, raw)
     return Object.assign(new TypedReader(this.declaration, this.codecs, raw), writes)
   }
 
@@ -391,7 +387,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     return await (await this.loadQueries()).merge(merge, options)
   }
 
-  #encode(key: Key, value: Value): [key: Bytes, value: Bytes] {
+  encode(key: Key, value: Value): [key: Bytes, value: Bytes] {
     const { key: codec, schema } = this.codecs
     return [codec.encode(key), this.encodeValue(key, schema ? validated(schema, this.name, key, value) : value)]
   }

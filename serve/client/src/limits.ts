@@ -71,4 +71,5 @@ export const fixedScansMax = 3
 export const stepEntriesMax = 500
 export const stepBytesMax: number = MiB
 export const buildPollMs = 10
+export const buildPollMsMax = 500
 export const matchedBytesMax = 8_000_000

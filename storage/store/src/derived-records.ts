@@ -2,7 +2,7 @@
  * Brings the records that a store derives from its keys back in step with them, after a repair has lost some of either.
  *
  * - Each expiry and lease gets its entry again.
- * - Each index is emptied and marked as unbuilt. Only a program has its function, so the next one to declare it builds it.
+ * - Each index is emptied and marked as unbuilt. The store rebuilds one of fields, and the next program to declare another builds that.
  * - A keyspace whose directory record is lost gets a name by which its keys can be exported.
  */
 
@@ -34,9 +34,9 @@ export async function resetDerivedRecords(engine: Engine): Promise<DerivedReport
     .map((id) => ({ id, name: `lost-${id}`, keyCodec: 'bytes' }))
   await append(renamed.map(keyspaceChange))
   const indexesToRebuild: DerivedReport['indexesToRebuild'][number][] = []
-  for (const { builtAt: _builtAt, cursor: _cursor, filledTo: _filledTo, ...index } of indexes) {
+  for (const { builtAt: _builtAt, cursor: _cursor, filledTo: _filledTo, scanned: _scanned, ...index } of indexes) {
     const keyspace = keyspaces.find(({ id }) => id === index.of)?.name
-    if (keyspace !== undefined) indexesToRebuild.push({ keyspace, index: index.name })
+    if (keyspace !== undefined && index.fields === undefined) indexesToRebuild.push({ keyspace, index: index.name })
     const record = keyspace === undefined ? { ...index, isDropped: true } : index
     await append([indexChange(record), deleteRangeChange(index.id, noBytes)])
   }

@@ -19,11 +19,12 @@ export {
   type IndexIdentity,
   indexEntry,
   isSameIndex,
+  labelOf,
 } from './keyspaces/declared-index.ts'
 export { directoryEntries, type IndexRecord, indexChange, readDirectory } from './keyspaces/directory.ts'
-export { type IndexUpdate, keysWithout, suppliedUpdates } from './keyspaces/index-writer.ts'
+export { claimedPuts, type IndexUpdate, keysWithout, suppliedUpdates } from './keyspaces/index-writer.ts'
 export { keyspacesOf } from './keyspaces/keyspaces.ts'
-export { entriesPerRecordMax, entryBytesMax } from './keyspaces/limits.ts'
+export { entriesPerRecordMax, entryBytesMax, fieldsMax } from './keyspaces/limits.ts'
 export { keyOfEntry, type StoredEntry, type StoreIndex, storedEntryOf } from './keyspaces/store-index.ts'
 export { deleteRecord } from './keyspaces/typed-codec.ts'
 export type {

@@ -17,13 +17,24 @@ export const optionNames = {
   range: ['gt', 'gte', 'lt', 'lte', 'prefix', 'reverse', 'limit'],
   keyspace: ['key', 'value', 'schema', 'indexes'],
   index: ['by', 'unique', 'version', 'multiEntry'],
+  fields: ['fields', 'unique', 'ignoreCase', 'multiEntry'],
 } as const
 
 /** Leaving one of these out selects more keys, or drops a condition. So does the `key` of a watch. */
 const narrowingNames = [...optionNames.bounds, 'prefix', 'range', 'min', 'max', 'ifRevision', 'ifAbsent']
 
 /** A truthy text such as 'false' must not pass for one of these. */
-const flagNames = ['reverse', 'ifAbsent', 'keepExpiry', 'keysOnly', 'readOnly', 'unique', 'multiEntry', 'previous']
+const flagNames = [
+  'reverse',
+  'ifAbsent',
+  'keepExpiry',
+  'keysOnly',
+  'readOnly',
+  'unique',
+  'multiEntry',
+  'ignoreCase',
+  'previous',
+]
 
 /** Combines `checkOptions` and `checkOptionNames`. */
 export function checkKnownOptions(options: unknown, known: readonly string[], call: string): void {

@@ -18,7 +18,7 @@ import {
   unlessCorrupt,
 } from '@orbitkv/engine'
 import type { Store } from '@orbitkv/store'
-import { countUserKeys } from '@orbitkv/store'
+import { countUserKeys, keyspacesOf } from '@orbitkv/store'
 import { cliErrors } from '../errors.ts'
 import type { Entry } from '../formats/mapping.ts'
 import {
@@ -54,6 +54,12 @@ export class FolderTarget implements Target {
   /** Makes `pages`, `count` and `write` use a typed keyspace. */
   select(keyspace: TargetKeyspace): void {
     this.#keyspace = keyspace
+  }
+
+  /** Whether the selected keyspace has a unique index of fields. */
+  get hasUniqueFields(): boolean {
+    const named = this.#keyspace && keyspacesOf(this.store.owner).named(this.#keyspace.name)
+    return named?.indexes.some(({ record }) => record.unique && record.fields !== undefined) ?? false
   }
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {

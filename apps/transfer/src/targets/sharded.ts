@@ -3,6 +3,7 @@
 import { total } from '@orbitkv/base'
 import type { SlotMap } from '@orbitkv/routing'
 import { countUserKeys } from '@orbitkv/store'
+import { cliErrors } from '../errors.ts'
 import type { Entry } from '../formats/mapping.ts'
 import type { FolderTarget } from './folder.ts'
 import { mergeOrdered } from './merge.ts'
@@ -98,6 +99,10 @@ export class ShardedTarget implements Target {
 
   async #write(entries: readonly Entry[]): Promise<WriteReport> {
     const groups = Map.groupBy(entries, ({ key }) => this.#options.slots.shardOfKey(key))
+    // A shard's store would compare a unique value only with its own records.
+    if (this.#options.slots.shards.length > 1)
+      for (const shard of groups.keys())
+        if ((await this.#shard(shard)).hasUniqueFields) throw cliErrors.unique_across_shards()
     const writes = Array.from(groups, async ([shard, group]) => (await this.#shard(shard)).write(group))
     return { replaced: total(await Promise.all(writes), 'replaced') }
   }

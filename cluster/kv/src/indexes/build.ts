@@ -1,6 +1,6 @@
 /**
  * A shard's side of declaring, building and dropping an index for a client, which reads the records and computes their
- * index keys.
+ * index keys. The store itself builds an index of fields.
  *
  * 1. Once an index is declared, every write adds all entries of its record. A build can therefore skip a record that has
  *    changed since the client read it.
@@ -8,8 +8,10 @@
  * 3. A change holds the lock on all slots, so no transaction is prepared with one set of indexes and applied with another.
  */
 
+import { OrbitError } from '@orbitkv/base'
 import { equalBytes } from '@orbitkv/bytes'
 import { type Change, gather, Loads } from '@orbitkv/engine'
+import { clusterVersions, toPlainError } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import {
   type IndexRecord,
@@ -17,6 +19,7 @@ import {
   indexEntry,
   isSameIndex,
   keyspacesOf,
+  labelOf,
   type ShardOwner,
   type StoreIndex,
   storeErrors,
@@ -36,7 +39,7 @@ export function changesIndexes({ action }: KeyspaceRequest): boolean {
 }
 
 export function runKeyspaceRequest(
-  { store: { owner } }: Shard,
+  { store: { owner }, router }: Shard,
   request: KeyspaceRequest,
 ): KeyspaceState | Promise<KeyspaceState> {
   const { keyspace } = request
@@ -47,6 +50,8 @@ export function runKeyspaceRequest(
         keyspacesOf(owner).noteValueCodec(create(owner, keyspace), request.valueCodec)
       return describe(owner, keyspace)
     case 'declare':
+      if (router.clusterVersion < clusterVersions.fieldIndexes && request.indexes.some(({ fields }) => fields))
+        throw kvErrors.needs_upgrade({ needed: clusterVersions.fieldIndexes, found: router.clusterVersion })
       declare(owner, request)
       return describe(owner, keyspace)
     case 'check':
@@ -59,8 +64,10 @@ export function runKeyspaceRequest(
     case 'finish':
       return finish(owner, request)?.then(() => ({})) ?? {}
     case 'drop': {
-      const index = indexesOf(owner, keyspace).find(({ record }) => record.name === request.name)
-      if (index !== undefined) keyspacesOf(owner).remove(create(owner, keyspace), index)
+      const isDropped = ({ record }: StoreIndex): boolean =>
+        labelOf(record) === request.name && record.name !== request.kept
+      for (const index of indexesOf(owner, keyspace).filter(isDropped))
+        keyspacesOf(owner).remove(create(owner, keyspace), index)
       return {}
     }
   }
@@ -86,11 +93,16 @@ function describe(owner: ShardOwner, { name }: NamedKeyspace): KeyspaceState {
       unique,
       multiEntry,
     })),
-    indexes: indexes.map(({ record: { id: _id, of: _of, cursor: _cursor, builtAt, ...rest }, isRebuilding }) => ({
-      ...rest,
-      isBuilt: builtAt !== undefined,
-      ...(isRebuilding && { isRebuilding }),
-    })),
+    indexes: indexes.map(
+      ({ record: { id: _id, of: _of, cursor: _cursor, builtAt, ...rest }, isRebuilding, failure }) => ({
+        ...rest,
+        isBuilt: builtAt !== undefined,
+        ...(isRebuilding && { isRebuilding }),
+        ...(rest.fields &&
+          failure instanceof OrbitError &&
+          failure.retry === 'no' && { failure: toPlainError(failure) }),
+      }),
+    ),
   }
 }
 
@@ -104,13 +116,15 @@ function declare(owner: ShardOwner, { keyspace, indexes }: Action<'declare'>): v
   const names = new Set([...stored.map(({ record }) => record), ...indexes].map(({ name }) => name))
   if (names.size > indexesMax) throw kvErrors.too_many_indexes({ keyspace: keyspace.name, max: indexesMax })
   const named = create(owner, keyspace)
-  for (const wanted of indexes) keyspacesOf(owner).define(named, wanted)
+  for (const { source, ...wanted } of indexes)
+    keyspacesOf(owner).define(named, wanted.fields ? wanted : { ...wanted, source })
   keyspacesOf(owner).writePending(named)
+  keyspacesOf(owner).resumeBuilds(named)
 }
 
 function fill(owner: ShardOwner, request: Action<'fill'>): void {
   const index = findIndex(owner, request.keyspace, request.index)
-  if (index.declared !== undefined || hasReached(index, request.last)) return
+  if (index.hasFunctions || hasReached(index, request.last)) return
   assertReached(index, request.after)
   update(owner, index, { ...index.record, filledTo: request.last }, missingEntries(owner, index, request.records))
 }
@@ -120,6 +134,10 @@ function finish(
   { keyspace, index: wanted, after, source }: Action<'finish'>,
 ): Promise<void> | undefined {
   const index = findIndex(owner, keyspace, wanted)
+  if (index.record.fields !== undefined) {
+    if (index.record.builtAt !== undefined) update(owner, index, { ...index.record, isChecked: true }, [])
+    return undefined
+  }
   // An embedded owner that has the function builds the index itself.
   if (index.declared !== undefined) return keyspacesOf(owner).build(create(owner, keyspace), index)
   assertReached(index, after)

@@ -10,6 +10,7 @@ import { type At, gather, latest, type Range, type RecordView } from '@orbitkv/e
 import type { Shard } from '@orbitkv/shard'
 import {
   keyspacesOf,
+  labelOf,
   type ShardOwner,
   type StoredEntry,
   type StoreIndex,
@@ -24,13 +25,17 @@ import { ownsKey, rangeAfter } from '../ranges.ts'
 /** The most entries whose records are loaded together. */
 const entriesPerStep = 256
 
+/** The end of the stored name of an index of fields. */
+export const hashOfFields: RegExp = /#[\da-z]{1,7}$/
+
 export function indexesOf(owner: ShardOwner, { name }: Pick<NamedKeyspace, 'name'>): readonly StoreIndex[] {
   return keyspacesOf(owner).named(name)?.indexes ?? []
 }
 
 export function findIndex(owner: ShardOwner, keyspace: NamedKeyspace, { name, version }: IndexReference): StoreIndex {
   const index = indexesOf(owner, keyspace).find(({ record }) => record.name === name)
-  if (index === undefined) throw kvErrors.index_missing({ keyspace: keyspace.name, index: name })
+  if (index === undefined)
+    throw kvErrors.index_missing({ keyspace: keyspace.name, index: name.replace(hashOfFields, '') })
   if (index.record.version !== version) throw outdated(index)
   return index
 }
@@ -87,7 +92,9 @@ function recordOf(
   return record !== undefined && record.createRevision <= revision ? record : undefined
 }
 
-function assertBuilt({ keyspace, record: { name, builtAt } }: StoreIndex, at: At): void {
+function assertBuilt({ keyspace, record }: StoreIndex, at: At): void {
+  const { builtAt } = record
+  const name = labelOf(record)
   if (builtAt === undefined) throw storeErrors.index_building({ keyspace, index: name, state: 'is being built' })
   if (at >= 0 && at < builtAt) throw storeErrors.index_not_then({ keyspace, index: name, built: builtAt, asked: at })
 }

@@ -25,6 +25,7 @@ export function checkWritable(owner: ShardOwner, mutation: Mutation): void {
   if (keyspace === undefined) return
   checkCreatable(owner, keyspace)
   for (const { record } of indexesOf(owner, keyspace)) {
+    if (record.fields !== undefined) continue
     const details = { keyspace: keyspace.name, index: record.name }
     if (indexed === undefined) throw kvErrors.keyspace_indexed(details)
     if (!indexed.updates.some(({ name }) => name === record.name)) throw storeErrors.index_undeclared(details)
@@ -84,6 +85,7 @@ function claimsOf(mutations: readonly Mutation[]): Claim[] {
 
 /** Whether a claim holds on this shard. `claimsOf` has compared the write's own records with each other. */
 export function isUnclaimed(shard: Shard, claim: Claim, mutations: readonly Mutation[]): boolean {
+  if (lacksIndex(shard, claim)) return true
   for (const { key } of validEntries(shard, { ...claim, range: entriesWith(claim.claimed) }, 2)) {
     const written = writtenKeys.get(mutations) ?? new Set(mutations.map(nameOf))
     writtenKeys.set(mutations, written)
@@ -97,6 +99,7 @@ export function isUnclaimed(shard: Shard, claim: Claim, mutations: readonly Muta
  * with a slower clock would see it again, unless a later batch is logged first.
  */
 export function isHeldInLog(shard: Shard, claim: Claim): boolean {
+  if (lacksIndex(shard, claim)) return false
   const [holder] = validEntries(
     shard,
     { ...claim, range: entriesWith(claim.claimed) },
@@ -104,6 +107,11 @@ export function isHeldInLog(shard: Shard, claim: Claim): boolean {
     shard.store.publishedRevision,
   )
   return holder !== undefined
+}
+
+/** The shards get and lose an index of fields one by one. The check that ends its build finds a duplicate from that time. */
+function lacksIndex({ store }: Shard, { keyspace, index, isOwn }: Claim): boolean {
+  return isOwn !== undefined && !indexesOf(store.owner, keyspace).some(({ record }) => record.name === index.name)
 }
 
 /** It does not name the other record, which the user may have no right to see. The client finds it by the claim. */

@@ -9,16 +9,23 @@ import { hasCode } from '@orbitkv/base'
 import {
   type ByteRange,
   checkListing,
+  checkReady,
   countOf,
   type DeclaredIndex,
   EntryCheck,
-  entryRange,
-  exactly,
   type Positioned,
   pageOf,
+  pageOptionNames,
   plainCopy,
 } from '@orbitkv/store/typed-queries'
-import type { IndexKey, IndexKeyRange, PageCursor, TypedEntry, TypedPage } from '@orbitkv/store/typed-rules'
+import type {
+  IndexKey,
+  IndexKeyRange,
+  PageOptions,
+  ReadyOptions,
+  TypedEntry,
+  TypedPage,
+} from '@orbitkv/store/typed-rules'
 import { checkNames, toLatin1 } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
 import { pageEntriesMax } from '../limits.ts'
@@ -42,9 +49,10 @@ export class IndexReader<Key, Value> {
     this.#index = this.#indexes.named(name)
   }
 
-  async ready(): Promise<void> {
+  async ready(options: ReadyOptions = {}): Promise<void> {
+    checkReady(options)
     try {
-      await this.#indexes.ready(this.#index)
+      await this.#indexes.ready(this.#index, options)
     } catch (error) {
       if (!hasCode(error, 'region.read_only')) throw error
       // A standby cannot build an index. This read fails unless every shard has the primary's finished one.
@@ -54,12 +62,13 @@ export class IndexReader<Key, Value> {
 
   async get(by: IndexKey, options: ReadOptions = {}): Promise<TypedEntry<Key, Value> | undefined> {
     checkNames(options, 'get')
-    return (await this.#read(exactly(by), 1, options))[0]?.[1]
+    return (await this.#read(this.#index.exactly(by), 1, options))[0]?.[1]
   }
 
   async *range(options: IndexKeyRange & ReadOptions = {}): AsyncIterable<TypedEntry<Key, Value>> {
     checkNames(options, 'range')
-    for await (const [, entry] of this.#scan(entryRange(options), options.limit ?? Infinity, options)) yield entry
+    for await (const [, entry] of this.#scan(this.#index.rangeOf(options), options.limit ?? Infinity, options))
+      yield entry
   }
 
   async count(options: IndexKeyRange & ReadOptions = {}): Promise<number> {
@@ -68,7 +77,7 @@ export class IndexReader<Key, Value> {
     if (this.#reader.raw instanceof RemoteTransaction) return countOf(this.range(options))
     const { limit = Number.MAX_SAFE_INTEGER } = options
     return atFixedRevisions(this.#reader, () =>
-      this.#count({ ...readOptionsOf(options), ...entryRange(options) }, limit),
+      this.#count({ ...readOptionsOf(options), ...this.#index.rangeOf(options) }, limit),
     )
   }
 
@@ -100,9 +109,9 @@ export class IndexReader<Key, Value> {
     return count
   }
 
-  page(options: IndexKeyRange & ReadOptions & PageCursor = {}): Promise<TypedPage<Key, Value>> {
-    checkListing(options, [...readOptionNames, 'cursor'])
-    return pageOf(this.#index.listOf(options), entryRange(options), options, (range, limit) =>
+  page(options: IndexKeyRange & ReadOptions & PageOptions<Key, Value> = {}): Promise<TypedPage<Key, Value>> {
+    checkListing(options, [...readOptionNames, ...pageOptionNames])
+    return pageOf(this.#index.listOf(options), this.#index.rangeOf(options), options, (range, limit) =>
       this.#read(range, limit, options),
     )
   }
@@ -140,7 +149,8 @@ export class IndexReader<Key, Value> {
     const record = { key, value: bytes, revision }
     try {
       const entry = this.#reader.decodeEntry(record)
-      if (check.admits(position, key, isOwn, bytes, 0, bytes.length, plainCopy(entry.value, bytes.length))) return entry
+      const copy = this.#index.identity.fields ? entry.value : plainCopy(entry.value, bytes.length)
+      if (check.admits(position, key, isOwn, bytes, 0, bytes.length, copy)) return entry
     } catch {
       // The check below reports the failure with its context.
     }

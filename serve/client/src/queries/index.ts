@@ -16,6 +16,7 @@ export { scan } from './ranges.ts'
 export { indexesOf } from './remote-indexes.ts'
 export { transact } from './transaction.ts'
 export { rangeIn } from './transaction-ranges.ts'
+export { writesIn } from './typed-writes.ts'
 
 export interface LoadQueries {
   (): Promise<typeof import('./index.ts')>

@@ -1,5 +1,5 @@
 /**
- * Writes to keyspaces that have indexes. The client sends the index keys of the records that a write replaces, and the new
+ * Writes to keyspaces that have indexes with functions. The client sends the index keys of the records that a write replaces, and the new
  * ones, with the write. If a record is not as the client has assumed, the server refuses, and the client starts again.
  *
  * A put assumes that its key is new, which saves a read. A wrong guess costs a sync, so the puts of a keyspace read first for
@@ -8,18 +8,18 @@
  * Invariant: the write takes effect at most once. A lane records each refusal, and the attempts that go alone share a receipt.
  */
 
-import { hasCode, type OrbitError } from '@orbitkv/base'
+import { hasCode } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { indexErrors } from '@orbitkv/store/typed-queries'
 import type { PackedOutcome } from '@orbitkv/wire'
 import { type AtomicWrite, queueOf, sendAlone, sendShared, sharedWeightOf } from '../atomic-write.ts'
-import { bytesFrom, decodeBytes, type Operation, type Replaced, toBase64 } from '../encoding.ts'
-import { ServerError } from '../errors.ts'
+import { bytesFrom, type Operation, type Replaced } from '../encoding.ts'
 import { partWeight } from '../limits.ts'
 import type { Remote } from '../reader.ts'
 import { backoffMs, wasNotRun } from '../retry.ts'
 import type { WriteOptions } from '../types.ts'
-import { indexesOf, mayAddKeys, type RemoteIndexes } from './remote-indexes.ts'
+import { findConflict } from './duplicates.ts'
+import { asServerError, indexesOf, mayAddKeys, type RemoteIndexes } from './remote-indexes.ts'
 import { conflictAfter, retriesOf } from './transaction.ts'
 
 export async function writeOne(
@@ -41,6 +41,11 @@ export async function writeIndexed(remote: Remote, given: AtomicWrite, options: 
   const retries = retriesOf(remote)
   const { operations } = given
   const read = { timeout: options.timeout, signal: options.signal, consistency: 'strong' } as const
+  for (const { keyspace } of operations) {
+    const declaration = keyspace && remote.declarations.get(keyspace.name)
+    if (declaration?.isIndexed && indexesOf(declaration).computed.length === 0)
+      await indexesOf(declaration).prepareWrite(read)
+  }
   const indexes = operations.map((operation) => indexesFor(remote, operation))
   // Only the shard of the first key can refuse a wrong guess before it needs the others.
   const mayGuess =
@@ -121,7 +126,7 @@ export function withEntries(
     // A program's codec may return a view, which its index function may change.
     const key = bytesFrom(operation.key)
     const value = operation.value === undefined ? undefined : bytesFrom(operation.value)
-    const updates = indexes.all.map((index) => {
+    const updates = indexes.computed.map((index) => {
       const before = old ? index.storedKeysOf(key, old.value) : []
       const after = value ? index.keysOf(key, value) : []
       hasClaims ||= index.identity.unique && mayAddKeys(before, after)
@@ -137,45 +142,5 @@ export function withEntries(
 
 function indexesFor({ declarations }: Remote, { keyspace }: Operation): RemoteIndexes | undefined {
   const declaration = keyspace && declarations.get(keyspace.name)
-  return declaration?.indexes.size ? indexesOf(declaration) : undefined
-}
-
-/** A duplicate may be due to an outdated read, which a later shard would have reported. That conflict takes precedence. */
-export async function findConflict(
-  remote: Remote,
-  write: AtomicWrite,
-  options: WriteOptions,
-  error: unknown,
-): Promise<PackedOutcome> {
-  if (!hasCode(error, 'store.not_unique')) throw error
-  // The shard has checked the one condition of a merge that follows another, and the client does not know its revision.
-  if (write.conditions.length > 0 && write.intent !== 'next merge') {
-    const checked = await sendAlone(remote, { ...write, intent: 'batch', operations: [] }, options)
-    if (checked.failedCondition >= 0) return checked
-  }
-  throw await withKeys(remote, write, error as OrbitError).catch(() => error)
-}
-
-/** Names the records of a duplicate as the embedded store does. The server cannot, because it has no key codec. */
-async function withKeys(remote: Remote, { operations }: AtomicWrite, error: OrbitError): Promise<Error> {
-  const { keyspace, index: name, claimed, claimant, other } = error.details as Record<string, string>
-  if (claimed === undefined) return error
-  const indexes = indexesOf(remote.declarations.get(keyspace)!)
-  const index = indexes.named(name)
-  const key = index.formatKey(decodeBytes({ base64: claimant }))
-  const written = operations
-    .filter((one) => one.op === 'put' && one.keyspace?.name === keyspace)
-    .filter((one) => index.keysOf(bytesFrom(one.key), bytesFrom(one.value)).map(toBase64).includes(claimed))
-    .map((one) => index.formatKey(bytesFrom(one.key)))
-  const holders = [...written, ...(await indexes.holdersOf(index, decodeBytes({ base64: claimed }))), other]
-  const details = { keyspace, index: name, key, other: holders.find((one) => one !== key) }
-  const named = asServerError(409, indexErrors.not_unique(details))
-  // Programs compare `details.key` with their key, so it keeps the server's form, which has no quotes.
-  Object.assign(named.details, { key: error.details.key })
-  return named
-}
-
-/** Gives an error that the client has found the form in which the server would report it. */
-function asServerError(status: number, { code, message, retry, details }: OrbitError): ServerError {
-  return new ServerError({ status, code, message, retry, details })
+  return declaration?.isIndexed && indexesOf(declaration).computed.length > 0 ? indexesOf(declaration) : undefined
 }

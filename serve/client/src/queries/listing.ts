@@ -1,7 +1,7 @@
 /** Counts, pages and clears the keys of a typed keyspace. */
 
-import { checkListing, clearAll, countOf, listOf, pageOf } from '@orbitkv/store/typed-queries'
-import { encodedBounds, type PageCursor, type TypedPage, type TypedRange } from '@orbitkv/store/typed-rules'
+import { checkListing, clearAll, countOf, listOf, pageOf, pageOptionNames } from '@orbitkv/store/typed-queries'
+import { encodedBounds, type PageOptions, type TypedPage, type TypedRange } from '@orbitkv/store/typed-rules'
 import { writeAtomically } from '../atomic-write.ts'
 import { deleteOperation, toBytes } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
@@ -52,11 +52,11 @@ export function clear<Key, Value>(reader: TypedReader<Key, Value>, options: Type
 
 export function page<Key, Value>(
   reader: TypedReader<Key, Value>,
-  options: TypedRange<Key> & ReadOptions & PageCursor = {},
+  options: TypedRange<Key> & ReadOptions & PageOptions<Key, Value> = {},
 ): Promise<TypedPage<Key, Value>> {
-  checkListing(options, [...readOptionNames, 'cursor'])
+  checkListing(options, [...readOptionNames, ...pageOptionNames])
   const whole = { ...encodedBounds(reader.codecs.key, options, toBytes), reverse: options.reverse === true }
-  return pageOf(listOf(reader.name, options, whole), whole, options, async function* (range, limit) {
+  return pageOf(listOf(reader.name, reader.codecs.key, options), whole, options, async function* (range, limit) {
     for await (const entry of reader.raw.range({ ...readOptionsOf(options), ...range, limit })) {
       const checking = reader.codecChecked()
       if (checking !== undefined) await checking

@@ -16,7 +16,8 @@ import { batchWeightMax, queuedMax } from '../limits.ts'
 import type { Remote } from '../reader.ts'
 import { backoffMs } from '../retry.ts'
 import type { CallOptions, WriteOptions } from '../types.ts'
-import { findConflict, withEntries } from './indexed-write.ts'
+import { findConflict } from './duplicates.ts'
+import { withEntries } from './indexed-write.ts'
 import { indexesOf } from './remote-indexes.ts'
 import { conflictAfter } from './transaction.ts'
 
@@ -54,7 +55,7 @@ export async function merge(first: QueuedMerge, options: MergeOptions): Promise<
     // A merge that is called after the read has started might fail on a value from before its call.
     const queued = queuedWith(first)
     const entry = await raw.getEntry(first.bytes, read)
-    if (declaration.indexes.size > 0) await indexesOf(declaration).prepareWrite(read)
+    if (declaration.isIndexed) await indexesOf(declaration).prepareWrite(read)
     done = await send(queued, entry ?? null, options)
     if (done !== undefined) break
     if (clock.monotonic() >= deadlineMs) throw conflictAfter(attempts)

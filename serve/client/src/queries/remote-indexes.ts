@@ -1,9 +1,10 @@
 /**
- * Declares, builds, checks and drops the indexes of one keyspace on a server. Only the client has their functions, so it
- * reads the records and sends their index keys. The shards keep the build's progress, so any client can resume it.
+ * Declares, builds, checks and drops the indexes of one keyspace on a server. The shards build an index of fields. Only the
+ * client has the function of any other, so it reads the records and sends their index keys. The shards keep the progress of that
+ * build, so any client can resume it.
  */
 
-import { hasCode, raceAbort, warnOnce } from '@orbitkv/base'
+import { hasCode, type OrbitError, raceAbort, warnOnce } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import {
   DeclaredIndex,
@@ -12,13 +13,15 @@ import {
   type IndexIdentity,
   indexErrors,
   isSameIndex,
+  labelOf,
   sampledRecords,
 } from '@orbitkv/store/typed-queries'
-import { argumentErrors } from '@orbitkv/store/typed-rules'
+import { argumentErrors, type ReadyOptions } from '@orbitkv/store/typed-rules'
 import type { PackedIndexing } from '@orbitkv/wire'
 import type { Declaration } from '../declaration.ts'
 import { toBase64, toLatin1 } from '../encoding.ts'
-import { buildPollMs, matchedBytesMax, stepBytesMax, stepEntriesMax } from '../limits.ts'
+import { ServerError } from '../errors.ts'
+import { buildPollMs, buildPollMsMax, matchedBytesMax, stepBytesMax, stepEntriesMax } from '../limits.ts'
 import { RemoteReader } from '../reader.ts'
 import type { Entry, RangeOptions, ReadOptions } from '../types.ts'
 
@@ -30,6 +33,10 @@ interface StoredIndex extends IndexIdentity {
   readonly source?: number
   /** The last key that the build has sent, in hex. */
   readonly filledTo?: string
+  readonly scanned?: number
+  readonly isChecked?: boolean
+  /** What has stopped the shard's build. */
+  readonly failure?: OrbitError
 }
 
 /** The reply of `/v1/keyspace`. It has no shards for a user who may not read the whole keyspace. */
@@ -87,13 +94,23 @@ export class RemoteIndexes {
     return [...this.declaration.indexes.keys()].map((name) => this.named(name))
   }
 
+  /** The indexes whose entries this client must send. */
+  get computed(): DeclaredIndex[] {
+    return this.all.filter(({ identity }) => !identity.fields)
+  }
+
   named(name: string): DeclaredIndex {
     const definition = this.declaration.indexes.get(name)
     if (definition === undefined)
       throw argumentErrors.no_such_index({ keyspace: this.declaration.keyspace.name, index: name })
     const known = this.#byName.get(name)
     if (known?.[0] === definition) return known[1]
-    const index = new DeclaredIndex(this.declaration.keyspace.name, definition, name, definition.indexes![name])
+    const index = new DeclaredIndex(
+      this.declaration.keyspace.name,
+      definition,
+      name,
+      definition.indexes![name] as never,
+    )
     this.#byName.set(name, [definition, index])
     return index
   }
@@ -109,7 +126,9 @@ export class RemoteIndexes {
 
   /** Like `prepareRead`, it returns a promise only if there is something to wait for. */
   prepareWrite(options: ReadOptions): Promise<void> | undefined {
-    return this.#isPrepared ? undefined : this.#prepare(this.all, options)
+    if (!this.#isPrepared) return this.#prepare(this.all, options)
+    this.declaration.isIndexed = this.computed.length > 0
+    return undefined
   }
 
   get #isPrepared(): boolean {
@@ -142,8 +161,32 @@ export class RemoteIndexes {
     await raceAbort(done, signal)
   }
 
-  async ready(index: DeclaredIndex): Promise<void> {
-    await this.#resume(index, await this.#create([index.id], strong), true)
+  async ready(index: DeclaredIndex, { onProgress }: ReadyOptions): Promise<void> {
+    const { identity } = index
+    let description = await this.#create([index.id], strong)
+    if (!identity.fields) return this.#resume(index, description, true)
+    const { mayChange } = description
+    for (let waitMs = 0; ; waitMs = Math.min(2 * waitMs + buildPollMs, buildPollMsMax)) {
+      const copies = copiesOf(index, description)
+      // A read tells why the index is missing, or why this user cannot see it. It succeeds where there are no records yet.
+      if (copies.length === 0 || copies.includes(undefined)) await this.#entriesOf(index).page({ ...strong, limit: 1 })
+      if (waitMs > 0) onProgress?.({ records: copies.reduce((sum, copy) => sum + (copy?.scanned ?? 0), 0) })
+      if (copies.every((copy) => copy?.isBuilt !== false)) {
+        // Each shard has compared only its own records.
+        if (!identity.unique || copies.length < 2 || copies.every((copy) => copy?.isChecked)) return
+        await this.#assertUnique(index)
+        if (mayChange) await this.#send({ action: 'finish', index: referenceOf(index) })
+        return
+      }
+      // Declaring the index again resumes a build that has failed.
+      const isResumed = waitMs === 0 && mayChange
+      const failure = copies.find((copy) => copy?.failure)?.failure
+      if (failure && !isResumed) throw asServerError(409, failure)
+      await clock.sleep(waitMs)
+      description = await this.#send(
+        isResumed && failure ? { action: 'declare', indexes: [{ ...identity, source: 0 }] } : { action: 'describe' },
+      )
+    }
   }
 
   /** The server finds a duplicate only among the entries that exist, so a new unique value waits for its index's rebuild. */
@@ -201,11 +244,13 @@ export class RemoteIndexes {
   async drop(name: string): Promise<void> {
     const { mayChange, shards } = await this.#send({ action: 'describe' })
     const isKnown =
-      this.declaration.indexes.has(name) || shards.some(({ indexes }) => indexes?.some((one) => one.name === name))
+      this.declaration.indexes.has(name) || shards.some(({ indexes }) => indexes?.some((one) => labelOf(one) === name))
     if (mayChange && !isKnown)
       throw argumentErrors.no_such_index({ keyspace: this.declaration.keyspace.name, index: name })
-    await this.#send({ action: 'drop', name })
-    this.declaration.indexes.delete(name)
+    const own = this.declaration.indexes.has(name) ? this.named(name).identity : undefined
+    await this.#send({ action: 'drop', name, kept: own?.fields && own.name })
+    if (!own?.fields) this.declaration.indexes.delete(name)
+    this.declaration.isIndexed = this.declaration.indexes.size > 0
     this.#found.clear()
     this.#changed.clear()
     this.#prepared.clear()
@@ -230,12 +275,12 @@ export class RemoteIndexes {
       if (!copiesOf(index, description).includes(undefined)) {
         this.#found.add(index.id)
         // `ready` reports a failure, and look-ups say that the index is not built.
-        this.#resume(index, description, false).catch(() => {})
+        if (!index.identity.fields) this.#resume(index, description, false).catch(() => {})
       } else if (mayChange) {
         this.#deferred.add(index.id)
         warnOnce(
           'ORBIT_INDEX_DROPPED',
-          `the index ${index.identity.name} of ${this.declaration.keyspace.name} was dropped: await its ready()`,
+          `the index ${labelOf(index.identity)} of ${this.declaration.keyspace.name} was dropped: await its ready()`,
         )
       }
     }
@@ -333,7 +378,7 @@ export class RemoteIndexes {
         if (key !== undefined)
           throw indexErrors.not_unique({
             keyspace: this.declaration.keyspace.name,
-            index: index.identity.name,
+            index: labelOf(index.identity),
             key,
             other,
           })
@@ -345,6 +390,11 @@ export class RemoteIndexes {
   #send(request: object, options: ReadOptions = strong): Promise<Description> {
     return this.declaration.send(request, options)
   }
+}
+
+/** Gives an error that the client has found the form in which the server would report it. */
+export function asServerError(status: number, { code, message, retry, details }: OrbitError): ServerError {
+  return new ServerError({ status, code, message, retry, details })
 }
 
 /** False if a record has no keys in an index, or the same ones as before. */

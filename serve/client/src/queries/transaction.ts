@@ -38,6 +38,7 @@ import type {
   Transaction,
   TransactOptions,
 } from '../types.ts'
+import { findConflict } from './duplicates.ts'
 import { ShardSnapshots } from './shard-snapshots.ts'
 
 export async function transact<Result>(
@@ -108,7 +109,7 @@ export class Execution {
   declare readonly snapshots: ShardSnapshots
   declare readonly isReadOnly: boolean
   readonly reads: RunningReads = new RunningReads()
-  /** The running comparisons of the codecs that it has written with. */
+  /** The running comparisons of the codecs that it has written with, and the checks of `ifAbsent`. */
   readonly checks: Set<Promise<void>> = new Set()
   isEnded = false
   declare readonly remote: Remote
@@ -156,7 +157,10 @@ export class Execution {
   async #send(operations: readonly Operation[]): Promise<Condition | undefined> {
     const conditions = this.#conditions
     const intent = conditions.length === 0 ? 'batch' : 'transaction'
-    const { failedCondition } = await writeAtomically(this.remote, { intent, conditions, operations }, this.options)
+    const write = { intent, conditions, operations } as const
+    const { failedCondition } = await writeAtomically(this.remote, write, this.options).catch((error) =>
+      findConflict(this.remote, write, this.options, error),
+    )
     return failedCondition < 0 ? undefined : conditions[failedCondition]
   }
 }
@@ -218,7 +222,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
       // Validate the first read of a key, since a later one may have seen a newer snapshot.
       if (!this.#keyReads.has(name)) {
         this.#keyReads.set(name, entry?.revision ?? 0)
-        if (this.keyspace && remote.declarations.get(this.keyspace.name)?.indexes.size)
+        if (this.keyspace && remote.declarations.get(this.keyspace.name)?.isIndexed)
           this.#records.set(name, entry ? { revision: entry.revision, value: bytesFrom(entry.value) } : null)
       }
       return entryOf(bytes, entry)

@@ -5,10 +5,10 @@
  * needs the right to write it.
  */
 
-import { decodeTuple } from '@orbitkv/codecs'
+import { decodeTuple, structured } from '@orbitkv/codecs'
 import { accessKeyOf, indexesMax, type NamedKeyspace } from '@orbitkv/kv'
 import type { Router } from '@orbitkv/routing'
-import { entriesPerRecordMax, entryBytesMax } from '@orbitkv/store'
+import { entriesPerRecordMax, entryBytesMax, fieldsMax } from '@orbitkv/store'
 import * as v from 'valibot'
 import type { Caller } from '../access.ts'
 import { httpErrors } from '../errors.ts'
@@ -45,6 +45,16 @@ export function isTuple(indexKey: Uint8Array): boolean {
   }
 }
 
+function isStructured(text: string): boolean {
+  const encoded = Buffer.from(text)
+  try {
+    structured().decode(encoded, 0, encoded.length)
+    return true
+  } catch {
+    return false
+  }
+}
+
 export function requireKeyspace(keyspace: NamedKeyspace | undefined): void {
   if (keyspace === undefined) throw httpErrors.bad_request({ problem: 'an index needs a keyspace' })
 }
@@ -61,7 +71,15 @@ export function keyspaceRoute(router: Router): Route {
     v.array(v.strictObject({ key: bytes, revision: integer(), indexKeys })),
     v.maxLength(recordsMax),
   )
-  const indexes = v.pipe(v.array(v.strictObject({ ...identityFields, source: integer() })), v.maxLength(indexesMax))
+  const ofFunction = v.strictObject({ ...identityFields, source: integer() })
+  const ofFields = v.strictObject({
+    ...ofFunction.entries,
+    label: indexName,
+    fields: v.pipe(v.array(v.pipe(indexName, v.nonEmpty())), v.minLength(1), v.maxLength(fieldsMax)),
+    ignoreCase: v.boolean(),
+    defaults: v.array(v.array(v.nullable(v.pipe(v.string(), v.check(isStructured, 'expected a structured value'))))),
+  })
+  const indexes = v.pipe(v.array(v.union([ofFunction, ofFields])), v.maxLength(indexesMax))
   const step = { keyspace, index: indexReference, after: v.optional(hex) }
   return route({
     method: 'POST',
@@ -76,7 +94,7 @@ export function keyspaceRoute(router: Router): Route {
       v.strictObject({ action: v.literal('check'), keyspace, index: indexReference, records }),
       v.strictObject({ action: v.literal('fill'), ...step, records, last: hex }),
       v.strictObject({ action: v.literal('finish'), ...step, source: v.optional(integer()) }),
-      v.strictObject({ action: v.literal('drop'), keyspace, name: indexName }),
+      v.strictObject({ action: v.literal('drop'), keyspace, name: indexName, kept: v.optional(indexName) }),
     ]),
     reply: v.object({ mayChange: v.boolean(), shards: v.array(v.unknown()) }),
     async handle(request) {

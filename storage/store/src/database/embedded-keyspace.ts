@@ -1,6 +1,6 @@
 /** The keyspaces, batches and transactions of an embedded database. embedded.ts creates them. */
 
-import { MiB } from '@orbitkv/base'
+import { hasCode, MiB } from '@orbitkv/base'
 import type { Change } from '@orbitkv/engine'
 import type { StoreBatch } from '../batch.ts'
 import { storeErrors } from '../errors.ts'
@@ -9,7 +9,8 @@ import type {
   KeyspaceWatch,
   KeyspaceWatchOptions,
   MigrateOptions,
-  PageCursor,
+  PageOptions,
+  ReadyOptions,
   TypedPage,
 } from '../keyspaces/database-types.ts'
 import { sealed } from '../keyspaces/typed-rules.ts'
@@ -62,6 +63,8 @@ export class Attempt implements OrbitTransaction {
   declare readonly '~sealed': 'transaction'
   readonly tx: Transaction
   readonly reads: RunningReads = new RunningReads()
+  /** The failure of a put with `ifAbsent`. A client learns of it only after the put has returned, so it ends the attempt. */
+  conflict: unknown
   #readCount: number
   #writeCount = 0
 
@@ -188,7 +191,7 @@ class Reads<Value, Key, IndexName extends string> implements OrbitKeyspaceReads<
     return read(this.#attempt, 'count', undefined, () => this.#source.count(options))
   }
 
-  page(options?: TypedRange<Key> & PageCursor): Promise<TypedPage<Key, Value>> {
+  page(options?: TypedRange<Key> & PageOptions<Key, Value>): Promise<TypedPage<Key, Value>> {
     return read(this.#attempt, 'page', undefined, () => this.#source.page(options))
   }
 
@@ -202,7 +205,7 @@ class Buffered<Value, Key, IndexName extends string, Input>
   extends Reads<Value, Key, IndexName>
   implements OrbitKeyspaceTransaction<Value, Key, IndexName, Input>
 {
-  readonly #target: KeyspaceTransaction<Key, unknown, IndexName>
+  readonly #target: KeyspaceTransaction<Key, Value, IndexName>
   readonly #attempt: Attempt
 
   constructor(target: KeyspaceTransaction<Key, Value, IndexName>, attempt: Attempt) {
@@ -211,9 +214,34 @@ class Buffered<Value, Key, IndexName extends string, Input>
     this.#attempt = attempt
   }
 
-  put(key: Key, value: Input, options?: KeyLifetime & KeepExpiryOption): void {
+  put(key: Key, value: Input, options?: KeyLifetime & KeepExpiryOption & { readonly ifAbsent?: boolean }): void {
     this.#attempt.countWrite()
-    this.#target.put(key, value, options)
+    if (options?.ifAbsent) this.#attempt.countReads(1)
+    try {
+      this.#target.put(key, value as Input & Value, options)
+    } catch (error) {
+      if (!hasCode(error, 'store.conflict')) throw error
+      this.#attempt.conflict ??= error
+    }
+  }
+
+  merge(
+    key: Key,
+    change: (value: Value | undefined) => Input | undefined,
+    options?: KeyLifetime,
+  ): Promise<Value | undefined> {
+    return this.#afterReading(key, () => this.#target.merge(key, change as () => (Input & Value) | undefined, options))
+  }
+
+  increment(key: Key, by?: Value & (number | bigint), options?: KeyLifetime): Promise<Value> {
+    return this.#afterReading(key, () => this.#target.increment(key, by, options))
+  }
+
+  /** Loads a record without blocking, and then changes it in one step. */
+  async #afterReading<Result>(key: Key, write: () => Result): Promise<Result> {
+    await this.has(key)
+    this.#attempt.countWrite()
+    return write()
   }
 
   delete(key: Key, ignored?: never): void {
@@ -240,7 +268,7 @@ export class EmbeddedKeyspace<Value, Key, IndexName extends string, Input>
 
   override index(name: IndexName): OrbitIndex<Value, Key> {
     const index = this.#target.index(name)
-    const ready = (ignored?: never): Promise<void> => checked('ready', ignored, [], () => index.ready())
+    const ready = (options?: ReadyOptions): Promise<void> => index.ready(options)
     return Object.assign(indexOf(index), { ready })
   }
 

@@ -16,6 +16,7 @@ import type { StoreTransaction } from '../transactions/transaction.ts'
 import type { Store } from '../types.ts'
 import { Attempt, checkBytes, EmbeddedBatch, EmbeddedKeyspace } from './embedded-keyspace.ts'
 import type {
+  IndexKeysOf,
   OrbitBatch,
   OrbitDatabase,
   OrbitKeyspace,
@@ -43,14 +44,16 @@ export class EmbeddedDatabase implements OrbitDatabase {
     this.#clock = clock
   }
 
-  keyspace<Value = unknown, Key = string, IndexName extends string = string, Input = Value>(
+  keyspace<Value = unknown, Key = string, IndexName extends string = string, Input = Value, Indexes = unknown>(
     name: string,
-    options?: OrbitKeyspaceOptions<Value, Key, IndexName, Input>,
-  ): OrbitKeyspace<Value, Key, IndexName, Input> {
+    options?: OrbitKeyspaceOptions<Value, Key, IndexName, Input, Indexes>,
+  ): OrbitKeyspace<Value, Key, IndexName, Input, IndexKeysOf<Value, Indexes>> {
     const found = Object.keys(options?.indexes ?? {}).length
     if (found > indexesMax)
       throw storeErrors.bad_argument({ name: 'indexes', expected: `at most ${indexesMax}`, found })
-    return new EmbeddedKeyspace(this.#store.keyspace<Value, Key, IndexName>(name, options), this)
+    const target = this.#store.keyspace<Value, Key, IndexName>(name, options)
+    // The types of index keys only narrow what the calls accept.
+    return new EmbeddedKeyspace<Value, Key, IndexName, Input>(target, this) as never
   }
 
   batch(): OrbitBatch {
@@ -68,6 +71,7 @@ export class EmbeddedDatabase implements OrbitDatabase {
       const attempt = new Attempt(tx, options.readOnly)
       const result = await run(attempt)
       await attempt.reads.end(() => this.#clock.turn())
+      if (attempt.conflict !== undefined) throw attempt.conflict
       checkBytes((tx as StoreTransaction).accessed.changes())
       return result
     }, options)

@@ -14,15 +14,15 @@ import type {
   TypedRange,
 } from '../keyspaces/codec-types.ts'
 import type {
-  IndexKey,
-  IndexKeyRange,
+  IndexDefinition,
   KeyLifetime,
-  KeyspaceIndex,
   KeyspaceWatch,
   KeyspaceWatchOptions,
   Listing,
   MigrateOptions,
+  ReadyOptions,
 } from '../keyspaces/database-types.ts'
+import type { ElementsOf, IndexKeyOf, IndexRangeOf } from '../keyspaces/index-types.ts'
 
 /** Marks a type that only OrbitKV implements, so that later releases can add members to it. */
 export interface Sealed<Name extends string> {
@@ -35,31 +35,51 @@ export type SchemaOf<Input, Value> = StandardSchema<Value> & {
   readonly '~standard': { readonly types?: { readonly input: Input } | undefined }
 }
 
-export interface OrbitKeyspaceOptions<Value, Key = string, IndexName extends string = string, Input = Value> {
+export interface OrbitKeyspaceOptions<
+  Value,
+  Key = string,
+  IndexName extends string = string,
+  Input = Value,
+  Indexes = unknown,
+> {
   /** Keys sort by their encoded bytes. The keyspace's first write fixes this codec. Default: `utf8`. */
   readonly key?: Codec<Key>
   /** Converts the values to bytes. Default: `structured()`. */
   readonly value?: Codec<Value>
   /** A synchronous Standard Schema, such as one of Zod, Valibot or ArkType. It checks each write, and its output is stored. Reads add its defaults. */
   readonly schema?: SchemaOf<Input, Value>
-  /** Every program that writes to the keyspace must declare the same indexes. */
-  readonly indexes?: Readonly<Record<IndexName, KeyspaceIndex<NoInfer<Key>, NoInfer<Value>>>>
+  /** The store maintains an index of `fields` for every writer. One with `by` must be declared by each of them. */
+  readonly indexes?: Indexes & Readonly<Record<IndexName, IndexDefinition<NoInfer<Key>, NoInfer<Value>>>>
 }
 
-export interface OrbitIndexReads<Value, Key = string> extends Listing<Key, Value, IndexKeyRange>, Sealed<'index'> {
+/** For each index of a definition, the elements of its keys. */
+export type IndexKeysOf<Value, Indexes> = Indexes extends object
+  ? { readonly [Name in keyof Indexes]: ElementsOf<Value, Indexes[Name]> }
+  : unknown
+
+/** The elements of the keys of the index `Name`. */
+export type ElementsIn<IndexKeys, Name extends string> = IndexKeys extends object
+  ? IndexKeys extends Record<Name, infer Elements>
+    ? Elements
+    : unknown
+  : unknown
+
+export interface OrbitIndexReads<Value, Key = string, Elements = unknown>
+  extends Listing<Key, Value, IndexRangeOf<Elements>>,
+    Sealed<'index'> {
   /** Resolves to the first entry with exactly this index key. */
-  get(by: IndexKey): Promise<TypedEntry<Key, Value> | undefined>
+  get(by: IndexKeyOf<Elements>): Promise<TypedEntry<Key, Value> | undefined>
   /** Iterates in order of index key, then of primary key. */
-  range(options?: IndexKeyRange): AsyncIterable<TypedEntry<Key, Value>>
+  range(options?: IndexRangeOf<Elements>): AsyncIterable<TypedEntry<Key, Value>>
 }
 
-export interface OrbitIndex<Value, Key = string> extends OrbitIndexReads<Value, Key> {
+export interface OrbitIndex<Value, Key = string, Elements = unknown> extends OrbitIndexReads<Value, Key, Elements> {
   /** Resolves once the index is built. Fails with `store.not_unique` or `store.index_failed`, and can then be repeated. */
-  ready(): Promise<void>
+  ready(options?: ReadyOptions): Promise<void>
 }
 
 /** The reads of a keyspace, which are the same in the present, at a snapshot and in a transaction. */
-export interface OrbitKeyspaceReads<Value, Key = string, IndexName extends string = string>
+export interface OrbitKeyspaceReads<Value, Key = string, IndexName extends string = string, IndexKeys = unknown>
   extends Listing<Key, Value, TypedRange<Key>>,
     Sealed<'keyspace'> {
   /** Resolves to the value, or to undefined if the key does not exist. */
@@ -73,14 +93,27 @@ export interface OrbitKeyspaceReads<Value, Key = string, IndexName extends strin
   /** Iterates over the entries in the order of their keys. */
   range(options?: TypedRange<Key>): AsyncIterable<TypedEntry<Key, Value>>
   /** Returns a reader of a declared index. */
-  index(name: IndexName): OrbitIndexReads<Value, Key>
+  index<Name extends IndexName>(name: Name): OrbitIndexReads<Value, Key, ElementsIn<IndexKeys, Name>>
 }
 
 /** A keyspace inside a transaction. Its reads see the transaction's own writes. */
-export interface OrbitKeyspaceTransaction<Value, Key = string, IndexName extends string = string, Input = Value>
-  extends OrbitKeyspaceReads<Value, Key, IndexName> {
-  /** Buffers a put until the transaction commits. */
-  put(key: Key, value: Input, options?: KeyLifetime & KeepExpiryOption): void
+export interface OrbitKeyspaceTransaction<
+  Value,
+  Key = string,
+  IndexName extends string = string,
+  Input = Value,
+  IndexKeys = unknown,
+> extends OrbitKeyspaceReads<Value, Key, IndexName, IndexKeys> {
+  /** Buffers a put until the transaction commits. With `ifAbsent`, the transaction fails with `store.conflict` if the key exists. */
+  put(key: Key, value: Input, options?: KeyLifetime & KeepExpiryOption & { readonly ifAbsent?: boolean }): void
+  /** Reads the key, buffers the result of `change` as the keyspace's `merge` would store it, and resolves to that. */
+  merge(
+    key: Key,
+    change: (value: Value | undefined) => Input | undefined,
+    options?: KeyLifetime,
+  ): Promise<Value | undefined>
+  /** Adds `by` (default 1) and resolves to the sum. A missing key counts as 0. */
+  increment(key: Key, by?: Value & (number | bigint), options?: KeyLifetime): Promise<Value>
   /** Buffers a delete until the transaction commits. */
   delete(key: Key): void
 }
@@ -109,11 +142,16 @@ export interface OrbitSnapshot extends Disposable, Sealed<'snapshot'> {
   close(): void
 }
 
-export interface OrbitKeyspace<Value, Key = string, IndexName extends string = string, Input = Value>
-  extends OrbitKeyspaceReads<Value, Key, IndexName> {
+export interface OrbitKeyspace<
+  Value,
+  Key = string,
+  IndexName extends string = string,
+  Input = Value,
+  IndexKeys = unknown,
+> extends OrbitKeyspaceReads<Value, Key, IndexName, IndexKeys> {
   readonly name: string
   /** Returns a reader of a declared index. */
-  index(name: IndexName): OrbitIndex<Value, Key>
+  index<Name extends IndexName>(name: Name): OrbitIndex<Value, Key, ElementsIn<IndexKeys, Name>>
   /** Writes a key and resolves to its new revision. A condition that does not hold fails with `store.conflict`. */
   put(
     key: Key,
@@ -142,10 +180,10 @@ export interface OrbitKeyspace<Value, Key = string, IndexName extends string = s
   /** Starts a batch, or adds to one from `OrbitDatabase.batch`. */
   batch(shared?: OrbitBatch): OrbitKeyspaceBatch<Input, Key>
   /** Returns a reader of this keyspace as of a snapshot. */
-  at(snapshot: OrbitSnapshot): OrbitKeyspaceReads<Value, Key, IndexName>
+  at(snapshot: OrbitSnapshot): OrbitKeyspaceReads<Value, Key, IndexName, IndexKeys>
   /** Returns a view that reads and writes this keyspace inside a transaction. */
-  in(tx: OrbitTransaction): OrbitKeyspaceTransaction<Value, Key, IndexName, Input>
-  /** Deletes an index. A program that still declares it can build it again. */
+  in(tx: OrbitTransaction): OrbitKeyspaceTransaction<Value, Key, IndexName, Input, IndexKeys>
+  /** Deletes every index of this name, except one of fields that this keyspace declares. A program that still declares it can build it again. */
   dropIndex(name: string): Promise<void>
 }
 
@@ -173,12 +211,12 @@ export interface OrbitLeases extends Sealed<'leases'> {
 export interface OrbitDatabase extends AsyncDisposable, Sealed<'database'> {
   /**
    * Opens a keyspace, and declares its indexes. The type of its values comes from `schema`, from `value`, or from the
-   * first type argument. With a type argument, TypeScript does not check the names of indexes.
+   * first type argument. With a type argument, TypeScript does not check the names and keys of indexes.
    */
-  keyspace<Value = unknown, Key = string, IndexName extends string = string, Input = Value>(
+  keyspace<Value = unknown, Key = string, IndexName extends string = string, Input = Value, const Indexes = unknown>(
     name: string,
-    options?: OrbitKeyspaceOptions<Value, Key, IndexName, Input>,
-  ): OrbitKeyspace<Value, Key, IndexName, Input>
+    options?: OrbitKeyspaceOptions<Value, Key, IndexName, Input, Indexes>,
+  ): OrbitKeyspace<Value, Key, IndexName, Input, IndexKeysOf<Value, Indexes>>
   /** Starts a batch for several keyspaces. */
   batch(): OrbitBatch
   /**

@@ -67,14 +67,21 @@ export interface Bounds<Bound, Part> {
   readonly gte?: Bound
   readonly lt?: Bound
   readonly lte?: Bound
-  /** Selects the keys with this prefix, for utf8, byte and tuple keys. Cannot be combined with bounds. */
+  /** Selects the keys with this prefix, for utf8, byte and tuple keys. Beside a tuple's prefix, bounds apply to the next elements. */
   readonly prefix?: Part
   readonly reverse?: boolean
   /** Maximum number of entries. */
   readonly limit?: number
 }
 
-export interface TypedRange<Key> extends Bounds<Key, LeadingPart<Key>> {}
+/** The elements of a tuple key that can follow a prefix. */
+export type NextPart<Key> = Key extends readonly [unknown, ...infer Rest]
+  ? Rest extends readonly []
+    ? never
+    : Exclude<LeadingPart<Readonly<Rest>>, readonly []> | NextPart<Rest>
+  : never
+
+export interface TypedRange<Key> extends Bounds<Key | NextPart<Key>, LeadingPart<Key>> {}
 
 /** Bounds on index keys. A bound may be a tuple's prefix: `lte: ['de']` includes every tuple that starts with 'de'. */
 export interface IndexRange extends Bounds<TupleElement, TupleElement> {

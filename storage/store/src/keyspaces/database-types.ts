@@ -13,6 +13,7 @@ import type {
   TypedEntry,
   TypedRange,
 } from './codec-types.ts'
+import type { FieldsIndex } from './index-types.ts'
 
 /** The result of a read, which only the embedded store has at once. Always await it: a promise counts as true. */
 export type Awaitable<Value> = Value | Promise<Value>
@@ -31,39 +32,57 @@ export interface IndexKeyRange extends Bounds<IndexKey, IndexKey> {
 
 export interface KeyspaceIndex<Key, Value> extends Omit<IndexOptions<Key, Value>, 'by'> {
   /** Computes the index key. Undefined leaves the value out of the index, whereas null is a key. It must be a pure function. */
-  readonly by: (value: Value, key: Key) => IndexKey | ReadonlySet<IndexKey> | undefined
+  readonly by: (
+    value: Value,
+    key: Key,
+  ) => IndexKey | readonly [IndexKey, ...IndexKey[]] | ReadonlySet<IndexKey> | undefined
   /** If true, `by` returns an array or a Set of up to 1,000 index keys, and the record is listed under each. */
   readonly multiEntry?: boolean
 }
 
+/** An index of fields, which the store maintains, or one of a function, which every writer must declare. */
+export type IndexDefinition<Key, Value> = FieldsIndex<Value> | KeyspaceIndex<Key, Value>
+
 export interface KeyspaceDefinition<Key, Value, IndexName extends string = never>
   extends Omit<KeyspaceOptions<Key, Value>, 'indexes'> {
-  readonly indexes?: Readonly<Record<IndexName, KeyspaceIndex<Key, Value>>>
+  readonly indexes?: Readonly<Record<IndexName, FieldsIndex<NoInfer<Value>> | KeyspaceIndex<Key, Value>>>
 }
 
 /** A definition that may leave out the codecs. */
 export interface PartialDefinition<Value, Key = string, IndexName extends string = string>
   extends Partial<Omit<KeyspaceOptions<Key, Value>, 'indexes'>> {
-  readonly indexes?: Readonly<Record<IndexName, KeyspaceIndex<NoInfer<Key>, NoInfer<Value>>>>
+  readonly indexes?: Readonly<Record<IndexName, IndexDefinition<NoInfer<Key>, NoInfer<Value>>>>
 }
 
 export interface TypedPage<Key, Value> {
   readonly entries: TypedEntry<Key, Value>[]
   /** Pass it as `cursor`, with the same prefix and direction, to fetch the next page. It is undefined on the last page. */
   readonly cursor: string | undefined
+  /** Pass it as `cursor` to fetch the page before this one. It is undefined on the first page. */
+  readonly previous: string | undefined
 }
 
 export interface PageCursor {
-  /** The `cursor` of the previous page. */
+  /** The `cursor` or `previous` of another page of this list. */
   readonly cursor?: string | undefined
+}
+
+export interface PageOptions<Key, Value> extends PageCursor {
+  /** Keeps the records for which it returns true. A page reads up to 10,000 records to fill itself, and is short after that. */
+  readonly filter?: (value: Value, key: Key) => unknown
+}
+
+export interface ReadyOptions {
+  /** Is called from time to time while an index of fields is built, with the number of records that the build has read. */
+  readonly onProgress?: ((progress: { readonly records: number }) => void) | undefined
 }
 
 /** Counting and paging, over a keyspace or an index. */
 export interface Listing<Key, Value, Range> {
-  /** Counts the entries of a range, by visiting each. */
+  /** Counts the entries of a range. */
   count(range?: Range): Promise<number>
   /** Fetches the next `limit` entries of a range (default: 100). */
-  page(options?: Range & PageCursor): Promise<TypedPage<Key, Value>>
+  page(options?: Range & PageOptions<Key, Value>): Promise<TypedPage<Key, Value>>
 }
 
 export interface DatabaseIndexReads<Key, Value> {
@@ -79,7 +98,7 @@ export interface DatabaseIndexReads<Key, Value> {
 
 export interface DatabaseIndex<Key, Value> extends DatabaseIndexReads<Key, Value>, Listing<Key, Value, IndexKeyRange> {
   /** Resolves once the index is built. Fails with `store.not_unique` or `store.index_failed`, and can then be repeated. */
-  ready(): Promise<void>
+  ready(options?: ReadyOptions): Promise<void>
 }
 
 export interface DatabaseReads<Key, Value, StoredKey = Key> {
@@ -215,7 +234,7 @@ export interface DatabaseKeyspace<Key, Value, IndexName extends string = never>
   at(snapshot: DatabaseSnapshot): DatabaseKeyspaceReads<Key, Value, IndexName>
   /** Returns a view that reads and writes this keyspace inside a transaction. */
   in(tx: DatabaseTransaction): DatabaseKeyspaceReads<Key, Value, IndexName> & BufferedWrites<Key, Value>
-  /** Deletes an index. An embedded writer that declares it again rebuilds it. A client does so when it first writes or uses that index. */
+  /** Deletes every index of this name, except one of fields that this keyspace declares. A program that declares it can build it again. */
   dropIndex(name: string): Promise<void>
 }
 

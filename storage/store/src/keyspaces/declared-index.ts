@@ -10,9 +10,10 @@ import { hasCode, isDate, messageOf } from '@orbitkv/base'
 import { toLatin1 } from '@orbitkv/bytes/portable'
 import { encodeTuple, type TupleElement, tuplesEnd } from '@orbitkv/codecs'
 import { indexErrors } from '../index-errors.ts'
-import { checkOptions } from '../options.ts'
-import type { IndexKey, IndexKeyRange, KeyspaceDefinition, KeyspaceIndex } from './database-types.ts'
+import { checkOptions, optionNames } from '../options.ts'
+import type { IndexDefinition, IndexKey, IndexKeyRange, KeyspaceDefinition, KeyspaceIndex } from './database-types.ts'
 import { type Member, membersOf, withDefaults } from './defaults.ts'
+import { checkFields, defaultsOf, type Fields, functionOf, inLowerCase } from './fields.ts'
 import { defaultFrom, defaultTextOf, describeDefaults } from './indexed-defaults.ts'
 import { entriesPerRecordMax, entryBytesMax } from './limits.ts'
 import { hashOf } from './listing.ts'
@@ -20,11 +21,19 @@ import { shown } from './schema.ts'
 import { checkBounds, checkLimit } from './typed-rules.ts'
 
 /** What all writers of an index must agree on. */
-export interface IndexIdentity {
+export interface IndexIdentity extends Partial<Fields> {
+  /** That of an index of fields is its label, `#` and a hash of its definition, so two definitions can exist side by side. */
   readonly name: string
+  /** The name that programs give an index of fields. */
+  readonly label?: string | undefined
   readonly version: number
   readonly unique: boolean
   readonly multiEntry?: boolean | undefined
+}
+
+/** The name by which programs and error messages know an index. */
+export function labelOf({ name, label = name }: Pick<IndexIdentity, 'name' | 'label'>): string {
+  return label
 }
 
 export function isSameIndex(one: IndexIdentity, other: IndexIdentity): boolean {
@@ -43,14 +52,37 @@ export class DeclaredIndex {
   readonly #codecs: Codecs
   readonly #by: KeyspaceIndex<never, never>['by']
 
-  constructor(keyspace: string, codecs: Codecs, name: string, definition: KeyspaceIndex<never, never>) {
-    const { by, unique, version = 1, multiEntry } = definition
-    this.identity = { name, unique: Boolean(unique), version, ...(multiEntry && { multiEntry: true }) }
-    this.source = hashOf(by + describeDefaults(membersOf(codecs.schema)))
+  constructor(keyspace: string, codecs: Codecs, name: string, definition: IndexDefinition<never, unknown> | Fields) {
+    const {
+      by,
+      unique,
+      version = 1,
+      multiEntry,
+      fields,
+      ignoreCase,
+      defaults,
+    } = definition as KeyspaceIndex<never, never> & Partial<Fields>
+    const members = membersOf(codecs.schema)
+    const identity = { name, unique: Boolean(unique), version, ...(multiEntry && { multiEntry: true }) }
+    if (fields === undefined) {
+      this.identity = identity
+      this.#by = by
+    } else {
+      checkFields(`the index ${name} of ${keyspace}`, fields, codecs.value.name)
+      const stored = {
+        ...identity,
+        fields: [...fields],
+        ignoreCase: ignoreCase === true,
+        defaults: defaults ?? defaultsOf(fields, members),
+      }
+      const hash = hashOf(JSON.stringify([stored.fields, stored.defaults, stored.unique, !multiEntry, !ignoreCase]))
+      this.identity = { ...stored, name: `${name}#${hash.toString(36)}`, label: name }
+      this.#by = functionOf(stored)
+    }
+    this.source = fields ? 0 : hashOf(by + describeDefaults(members))
     this.id = JSON.stringify([this.identity, this.source])
     this.#keyspace = keyspace
     this.#codecs = codecs
-    this.#by = by
   }
 
   /**
@@ -64,22 +96,24 @@ export class DeclaredIndex {
       const result = by(
         (copy ??
           withDefaults(codecs.value.decode(bytes, offset, length), membersOf(codecs.schema), fixedDefault)) as never,
-        codecs.key.decode(key, 0, key.length) as never,
+        (this.identity.fields ?? codecs.key.decode(key, 0, key.length)) as never,
       )
       if (result === undefined) return []
       const keys = this.identity.multiEntry ? encodeEach(result) : [encodeIndexKey(result as IndexKey)]
       for (const indexKey of keys) checkEntrySize(indexKey.length + 1 + key.length)
       return keys
     } catch (cause) {
-      const details = { keyspace: this.#keyspace, index: this.identity.name, key: this.formatKey(key) }
-      throw indexErrors.index_failed({ ...details, problem: messageOf(cause) }, cause)
+      const { fields } = this.identity
+      const details = { keyspace: this.#keyspace, index: labelOf(this.identity), key: this.formatKey(key) }
+      const problem = (fields ? `${fields.join(' or ')}: ` : '') + messageOf(cause)
+      throw indexErrors.index_failed({ ...details, problem }, cause)
     }
   }
 
   /** Like `keysOf`, for a stored record. One that cannot be indexed has no entries, and can still be replaced. */
-  storedKeysOf(key: Uint8Array, bytes: Uint8Array, offset?: number, length?: number): Uint8Array[] {
+  storedKeysOf(key: Uint8Array, bytes: Uint8Array, offset?: number, length?: number, copy?: unknown): Uint8Array[] {
     try {
-      return this.keysOf(key, bytes, offset, length)
+      return this.keysOf(key, bytes, offset, length, copy)
     } catch (error) {
       if (hasCode(error, 'store.index_failed')) return []
       throw error
@@ -102,8 +136,36 @@ export class DeclaredIndex {
     return JSON.stringify([
       this.#keyspace,
       this.identity.name,
-      prefix === undefined || toLatin1(encodeIndexKey(prefix)),
+      prefix === undefined || toLatin1(encodeIndexKey(this.#given(prefix))),
     ])
+  }
+
+  exactly(by: IndexKey): EntryRange {
+    return entriesWith(encodeIndexKey(this.#given(by)))
+  }
+
+  /** Checks a range, and converts it to bounds on entries. A tuple prefix covers all tuples that start with it. */
+  rangeOf(options: IndexKeyRange): EntryRange {
+    checkOptions(options)
+    const { prefix, reverse = false, limit } = options
+    checkLimit(limit)
+    checkBounds(options)
+    // The bounds apply to the elements after the prefix, which itself is the bound on an open side.
+    const start: unknown[] = prefix === undefined ? [] : [prefix as unknown].flat()
+    const [gt, gte, lt, lte] = optionNames.bounds.map((name) =>
+      options[name] === undefined
+        ? undefined
+        : (this.#given([start, options[name] as unknown].flat() as IndexKey) as IndexKey[]),
+    )
+    const whole = this.#given(start as IndexKey) as IndexKey[]
+    const lower = gt
+      ? tuplesEnd(encodeIndexKey(gt))
+      : (afterNulls(gte ?? whole, lt ?? lte) ?? encodeIndexKey(gte ?? whole))
+    return { reverse, gte: lower, lt: lt ? encodeIndexKey(lt) : tuplesEnd(encodeIndexKey(lte ?? whole)) }
+  }
+
+  #given(by: IndexKey): IndexKey {
+    return this.identity.ignoreCase ? inLowerCase(by) : by
   }
 }
 
@@ -159,36 +221,13 @@ export function entriesWith(indexKey: Uint8Array): { gte: Uint8Array; lt: Uint8A
   return { gte: first, lt: first.with(indexKey.length, 1) }
 }
 
-export function exactly(by: IndexKey): EntryRange {
-  return entriesWith(encodeIndexKey(by))
-}
-
-/** Checks a range, and converts it to bounds on entries. A tuple prefix covers all tuples that start with it. */
-export function entryRange(options: IndexKeyRange): EntryRange {
-  checkOptions(options)
-  const { gt, gte, lt, lte, prefix, reverse = false, limit } = options
-  checkLimit(limit)
-  checkBounds({ gt, gte, lt, lte }, prefix)
-  if (prefix !== undefined) return { gte: encodeIndexKey(prefix), lt: tuplesEnd(encodeIndexKey(prefix)), reverse }
-  return {
-    reverse,
-    ...(gte !== undefined && { gte: encodeIndexKey(gte) }),
-    ...(gt === undefined && afterNulls(gte, lt === undefined ? lte : lt)),
-    ...(gt !== undefined && { gte: tuplesEnd(encodeIndexKey(gt)) }),
-    ...(lt !== undefined && { lt: encodeIndexKey(lt) }),
-    ...(lte !== undefined && { lt: tuplesEnd(encodeIndexKey(lte)) }),
-  }
-}
-
 /**
  * Null sorts first, but is not less than anything, as in SQL. So if only the upper bound compares an element, as in
  * `{ lt: now }` or `{ gte: [user], lt: [user, now] }`, the range starts after the keys in which that element is null.
  */
-function afterNulls(gte: IndexKey | undefined, upper: IndexKey | undefined): { gte: Uint8Array } | undefined {
-  if (upper === undefined) return undefined
-  const [lower, elements] = [gte === undefined ? [] : gte, upper].map((by) => (Array.isArray(by) ? by : [by]))
-  const isOpen = lower.length < elements.length && elements[lower.length] !== null
-  if (!isOpen || toLatin1(encodeIndexKey(lower)) !== toLatin1(encodeIndexKey(elements.slice(0, lower.length))))
+function afterNulls(lower: readonly IndexKey[], upper: readonly IndexKey[] = []): Uint8Array | undefined {
+  const isOpen = lower.length < upper.length && upper[lower.length] !== null
+  if (!isOpen || toLatin1(encodeIndexKey(lower)) !== toLatin1(encodeIndexKey(upper.slice(0, lower.length))))
     return undefined
-  return { gte: tuplesEnd(encodeIndexKey([...lower, null])) }
+  return tuplesEnd(encodeIndexKey([...lower, null]))
 }

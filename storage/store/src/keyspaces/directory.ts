@@ -36,6 +36,10 @@ export interface IndexRecord extends IndexIdentity {
   readonly cursor?: string
   /** Like `cursor`, for a build by a client, which checks uniqueness only at its end. */
   readonly filledTo?: string
+  /** Of an index of fields, the number of records that its build has read. */
+  readonly scanned?: number
+  /** Of a unique index of fields, set once the built entries of all shards have been found to have no duplicate. */
+  readonly isChecked?: boolean
   readonly isDropped?: boolean
 }
 

@@ -36,6 +36,8 @@ export class EntryCheck {
     length?: number,
     copy?: unknown,
   ): boolean {
+    // The store has kept the entries of an index of fields for every writer.
+    if (!isOwn && this.#index.identity.fields) return true
     const made = this.#index.keysOf(key, bytes, offset, length, copy)
     const end = entry.length - key.length - 1
     const isMade = made.some((one) => one.length === end && startsWith(entry, one))

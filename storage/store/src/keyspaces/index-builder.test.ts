@@ -22,7 +22,7 @@ test('a build is retried on a full disk, and closing cancels its timer', async (
   } as unknown as KeyspaceHost
   const builder = new IndexBuilder(host, () => undefined)
   const record = { name: 'byAge', id: 1025, of: 1024, unique: false, version: 1 }
-  const index = new StoreIndex('users', record as StoreIndex['record'])
+  const index = new StoreIndex({ name: 'users', keyCodec: 'utf8' }, record as StoreIndex['record'])
   builder.start({ indexes: [index], record: { name: 'users' } } as unknown as NamedKeyspace, index)
   for (let wanted = 1; wanted <= 3; wanted++) {
     for (let turns = 0; clock.nextTimerMs() === undefined && turns < 100; turns++) await clock.turn()

@@ -27,7 +27,8 @@ import {
 } from '@orbitkv/engine'
 import { pause } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
-import { type DeclaredIndex, indexEntry } from './declared-index.ts'
+import type { ReadyOptions } from './database-types.ts'
+import { type DeclaredIndex, indexEntry, labelOf } from './declared-index.ts'
 import { type IndexRecord, indexChange } from './directory.ts'
 import { IndexWriter } from './index-writer.ts'
 import type { KeyspaceHost, NamedKeyspace } from './keyspaces.ts'
@@ -40,6 +41,7 @@ const keysPerSlice = 256
 const entriesPerSlice = 1024
 /** The retry interval after a transient failure, such as a full disk. */
 const retryMs = 1000
+const progressMs = 100
 
 /** Compares one range of records or of entries, and returns its last key. */
 type Slice = (range: Range) => { last: Uint8Array | undefined; agrees: boolean }
@@ -103,15 +105,19 @@ export class IndexBuilder {
   }
 
   /** Resolves once the index is built. Resumes a failed build. */
-  async ready(keyspace: NamedKeyspace, index: StoreIndex): Promise<void> {
+  async ready(keyspace: NamedKeyspace, index: StoreIndex, { onProgress }: ReadyOptions = {}): Promise<void> {
     if (index.record.builtAt === undefined) this.start(keyspace, index)
+    while (index.building !== undefined && index.record.fields !== undefined && onProgress !== undefined) {
+      await Promise.race([index.building, this.#host.clock.sleep(progressMs)])
+      onProgress({ records: index.record.scanned ?? 0 })
+    }
     while (index.building !== undefined) await index.building
     if (index.failure !== undefined) throw index.failure
     await index.checking
     this.#host.assertOpen()
     index.assertUnchanged()
     if (index.record.builtAt === undefined) {
-      throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: index.record.name })
+      throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: labelOf(index.record) })
     }
   }
 
@@ -219,7 +225,7 @@ export class IndexBuilder {
         this.#endRebuild(index)
         if (!(error instanceof OrbitError) || error.retry !== 'later') throw error
         if (error.code.endsWith('full')) {
-          const problem = `the build of the index ${index.record.name} of ${index.keyspace} waits for space (${error.code})`
+          const problem = `the build of the index ${labelOf(index.record)} of ${index.keyspace} waits for space (${error.code})`
           warnOnce('ORBIT_INDEX_STALLED', `${problem}; delete keys, or give the store more`)
         }
         await pause(clock, retryMs, this.#stopping.signal)
@@ -250,9 +256,10 @@ export class IndexBuilder {
       if (!isLast) break
     }
     writer.assertUnique()
+    const counted = rest.fields === undefined ? rest : { ...rest, scanned: (rest.scanned ?? 0) + scanned }
     const record = isLast
-      ? { ...rest, builtAt: engine.appendedRevision }
-      : { ...rest, cursor: Buffer.from(last as Uint8Array).toString('hex') }
+      ? { ...counted, builtAt: engine.appendedRevision }
+      : { ...counted, cursor: Buffer.from(last as Uint8Array).toString('hex') }
     this.#host.appendHousekeeping([...writer.changes, indexChange(record)])
     return record
   }

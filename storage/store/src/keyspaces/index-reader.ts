@@ -19,12 +19,12 @@ import {
 import { storeErrors } from '../errors.ts'
 import { checkKnownOptions, checkOptionNames, optionNames } from '../options.ts'
 import { notMeasured } from '../read-meter.ts'
-import type { IndexKey, IndexKeyRange, PageCursor, TypedPage } from './database-types.ts'
-import { entryRange, exactly } from './declared-index.ts'
+import type { IndexKey, IndexKeyRange, PageOptions, ReadyOptions, TypedPage } from './database-types.ts'
+import { labelOf } from './declared-index.ts'
 import { membersOf, withDefaults } from './defaults.ts'
 import { EntryCheck } from './entry-check.ts'
 import { noKeyspace } from './keyspaces.ts'
-import { checkListing, countOf, type Positioned, pageOf } from './listing.ts'
+import { checkListing, checkReady, countOf, type Positioned, pageOf, pageOptionNames } from './listing.ts'
 import { plainCopy } from './plain-copy.ts'
 import {
   countAtOneRevision,
@@ -98,13 +98,13 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
 
   get(by: IndexKey, ignored?: never): TypedEntry<Key, Value> | undefined {
     checkOptionNames(ignored, [], 'get')
-    for (const entry of this.#entries(exactly(by), 1)) return entry
+    for (const entry of this.#entries(this.storeIndex.functions.exactly(by), 1)) return entry
     return undefined
   }
 
   range(options: IndexKeyRange = {}): Iterable<TypedEntry<Key, Value>> {
     const limit = this.#limitOf(options)
-    return this.#entries(entryRange(options), limit)
+    return this.#entries(this.storeIndex.functions.rangeOf(options), limit)
   }
 
   #limitOf(options: IndexKeyRange): number {
@@ -123,7 +123,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
 
   async getAsync(by: IndexKey, ignored?: never): Promise<TypedEntry<Key, Value> | undefined> {
     checkOptionNames(ignored, [], 'getAsync')
-    const range = exactly(by)
+    const range = this.storeIndex.functions.exactly(by)
     const cached = this.entriesInMemory(range, 1)
     if (cached !== undefined) return cached[0]?.[1]
     for await (const entry of this.entriesAsync(range, 1, (found) => found)) return entry
@@ -132,7 +132,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
 
   rangeAsync(options: IndexKeyRange = {}): AsyncIterable<TypedEntry<Key, Value>> {
     const limit = this.#limitOf(options)
-    return this.entriesAsync(entryRange(options), limit, (found) => found)
+    return this.entriesAsync(this.storeIndex.functions.rangeOf(options), limit, (found) => found)
   }
 
   async count(options: IndexKeyRange = {}): Promise<number> {
@@ -140,11 +140,11 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     return countOf(this.rangeAsync(options))
   }
 
-  async page(options: IndexKeyRange & PageCursor = {}): Promise<TypedPage<Key, Value>> {
-    checkListing(options, ['cursor'])
+  async page(options: IndexKeyRange & PageOptions<Key, Value> = {}): Promise<TypedPage<Key, Value>> {
+    checkListing(options, pageOptionNames)
     return pageOf(
       this.storeIndex.functions.listOf(options),
-      entryRange(options),
+      this.storeIndex.functions.rangeOf(options),
       options,
       (range, limit) =>
         this.entriesInMemory(range, limit) ??
@@ -257,7 +257,8 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     const { codecs } = this.reading
     try {
       const value = withDefaults(codecs.value.decode(bytes, valueStart, valueBytes), membersOf(codecs.schema))
-      if (check.admits(entry, key, revision === 0, bytes, valueStart, valueBytes, plainCopy(value, valueBytes)))
+      const copy = this.storeIndex.record.fields ? value : plainCopy(value, valueBytes)
+      if (check.admits(entry, key, revision === 0, bytes, valueStart, valueBytes, copy))
         return { key: codecs.key.decode(key, 0, key.length), value, revision }
     } catch {
       // The check below reports the failure with its context.
@@ -279,7 +280,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     const { state, keyspace } = this.reading
     scanned.assertReadable()
     const { record, failure } = this.storeIndex
-    const details = { keyspace: keyspace.record.name, index: record.name }
+    const details = { keyspace: keyspace.record.name, index: labelOf(record) }
     if (keyspace.dormant.has(record.name))
       throw failure ?? storeErrors.index_building({ ...details, state: 'was dropped; to rebuild it' })
     if (!keyspace.indexes.includes(this.storeIndex)) throw storeErrors.no_such_index(details)
@@ -298,14 +299,27 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
 }
 
 export class StoreIndexReader<Key, Value> extends EntryReader<Key, Value> implements IndexReader<Key, Value> {
-  ready(): Promise<void> {
-    return this.reading.build(this.storeIndex)
+  async ready(options: ReadyOptions = {}): Promise<void> {
+    checkReady(options)
+    return this.reading.build(this.storeIndex, options)
   }
 
   override async count(options: IndexKeyRange = {}): Promise<number> {
     checkListing(options, [])
-    const range = entryRange(options)
+    const range = this.storeIndex.functions.rangeOf(options)
+    const counted = this.#countEntries(range)
+    if (typeof counted === 'number') return Math.min(counted, options.limit ?? counted)
     return countAtOneRevision(this.reading.state, (at) => this.#count(range, options.limit, at))
+  }
+
+  /** An index of fields has no stale entries, so the engine can count them unless a record may have expired. */
+  #countEntries(range: Range): number | undefined | typeof missed {
+    const { state, countLive } = this.reading
+    if (this.storeIndex.record.fields === undefined || state.at !== published) return undefined
+    return readInMemory(() => {
+      this.assertReadable()
+      return countLive(this.storeIndex.record.id, range)
+    })
   }
 
   async #count(range: Range, limit: number | undefined, at: At): Promise<number> {

@@ -7,9 +7,10 @@
 
 import { assert } from '@orbitkv/base'
 import { equalBytes } from '@orbitkv/bytes'
+import { structured } from '@orbitkv/codecs'
 import { type Change, copyKey, type Engine, type Keyspace, latest, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
-import { indexEntry } from './declared-index.ts'
+import { indexEntry, labelOf } from './declared-index.ts'
 import { keyOfEntry, type StoreIndex } from './store-index.ts'
 
 /** The location of an encoded value. */
@@ -17,6 +18,8 @@ interface Stored {
   readonly bytes: Uint8Array
   readonly offset: number
   readonly length: number
+  /** The decoded value, which all indexes of fields share. */
+  value?: unknown
 }
 
 /** An index entry that the batch writes. `isPut` reflects its last change. */
@@ -25,6 +28,7 @@ interface Entry {
   readonly entry: Uint8Array
   readonly key: Uint8Array
   isPut: boolean
+  readonly isClaimed: boolean
 }
 
 /** The encoded index keys of a record before and after a change. */
@@ -36,6 +40,9 @@ export interface IndexUpdate {
 
 /** What a client has computed for a change. The server has checked it against the record, and for uniqueness. */
 export const suppliedUpdates: WeakMap<Change, readonly IndexUpdate[]> = new WeakMap()
+
+/** The puts whose unique fields a shard has checked. The store must not refuse one, since its transaction may be decided. */
+export const claimedPuts: WeakSet<Change> = new WeakSet()
 
 /** The keys that are not among `others`. */
 export function keysWithout(keys: readonly Uint8Array[], others: readonly Uint8Array[]): readonly Uint8Array[] {
@@ -68,16 +75,21 @@ export class IndexWriter {
     const { value, valueStart, valueEnd } = change
     const after = kind === 'put' ? { bytes: value, offset: valueStart, length: valueEnd - valueStart } : undefined
     for (const index of indexes) {
-      const supplied = index.declared ? undefined : this.#suppliedFor(change, index)
+      const supplied = index.hasFunctions ? undefined : this.#suppliedFor(change, index)
       const old =
-        before && (supplied?.before ?? index.functions.storedKeysOf(key, before.bytes, before.offset, before.length))
-      const next = after && (supplied?.after ?? index.functions.keysOf(key, after.bytes, after.offset, after.length))
+        before &&
+        (supplied?.before ??
+          index.functions.storedKeysOf(key, before.bytes, before.offset, before.length, valueFor(index, before)))
+      const next =
+        after &&
+        (supplied?.after ??
+          index.functions.keysOf(key, after.bytes, after.offset, after.length, valueFor(index, after)))
       // A client's build skips the records that change after it has read them.
       const present = supplied !== undefined && index.record.builtAt === undefined ? undefined : old
       for (const gone of keysWithout(old ?? [], next ?? []))
         this.#addEntryChange(index, indexEntry(gone, key), key, false)
       for (const added of keysWithout(next ?? [], present ?? []))
-        this.#addEntryChange(index, indexEntry(added, key), key, true)
+        this.#addEntryChange(index, indexEntry(added, key), key, true, index.record.fields && claimedPuts.has(change))
     }
     this.#within.set(name, after)
     this.changes.push(change)
@@ -122,8 +134,8 @@ export class IndexWriter {
    */
   assertUnique(): void {
     const keys = new Map<string, Uint8Array>()
-    for (const { index, entry, key, isPut } of this.#entries.values()) {
-      if (!isPut || !index.record.unique || index.declared === undefined) continue
+    for (const { index, entry, key, isPut, isClaimed } of this.#entries.values()) {
+      if (!isPut || !index.record.unique || !index.hasFunctions || isClaimed) continue
       index.assertUnchanged()
       const indexKey = indexKeyOf(entry, key)
       const name = nameOf(index.record.id, indexKey)
@@ -131,12 +143,12 @@ export class IndexWriter {
       const other = keys.get(name) ?? this.#otherWith(index, indexKey, key)
       keys.set(name, key)
       if (other === undefined) continue
-      const { keyspace, record } = index
+      const { keyspace, record, declared = index.functions } = index
       throw storeErrors.not_unique({
         keyspace,
-        index: record.name,
-        key: index.declared.formatKey(key),
-        other: index.declared.formatKey(other),
+        index: labelOf(record),
+        key: declared.formatKey(key),
+        other: declared.formatKey(other),
       })
     }
   }
@@ -146,10 +158,10 @@ export class IndexWriter {
     return record && { bytes: record.bytes, offset: record.valueStart, length: record.valueBytes }
   }
 
-  #addEntryChange(index: StoreIndex, entry: Uint8Array, key: Uint8Array, isPut: boolean): void {
+  #addEntryChange(index: StoreIndex, entry: Uint8Array, key: Uint8Array, isPut: boolean, isClaimed = false): void {
     const name = nameOf(index.record.id, entry)
     const existing = this.#entries.get(name)
-    if (existing === undefined) this.#entries.set(name, { index, entry, key: key.slice(), isPut })
+    if (existing === undefined) this.#entries.set(name, { index, entry, key: key.slice(), isPut, isClaimed })
     else existing.isPut = isPut
     this.changes.push(isPut ? index.putEntry(entry, key.length) : index.deleteEntry(entry))
   }
@@ -176,6 +188,19 @@ export class IndexWriter {
 
   #isExpired({ expiresAt }: RecordView): boolean {
     return expiresAt !== 0 && expiresAt <= this.#now
+  }
+}
+
+const valueCodec = structured()
+
+/** Returns undefined if the index decodes the value itself, which also reports one that cannot be decoded. */
+function valueFor(index: StoreIndex, stored: Stored): unknown {
+  if (index.record.fields === undefined) return undefined
+  try {
+    stored.value ??= valueCodec.decode(stored.bytes, stored.offset, stored.length)
+    return stored.value
+  } catch {
+    return undefined
   }
 }
 

@@ -32,18 +32,18 @@ import { leaseOf, writeOptionNames } from '../write-options.ts'
 import type { Write } from '../write-queue.ts'
 import type {
   DatabaseKeyspace,
+  IndexDefinition,
   KeyspaceDefinition,
-  KeyspaceIndex,
   KeyspaceWatch,
   KeyspaceWatchOptions,
   MigrateOptions,
 } from './database-types.ts'
-import { DeclaredIndex } from './declared-index.ts'
+import { DeclaredIndex, labelOf } from './declared-index.ts'
 import { StoreIndexReader } from './index-reader.ts'
 import type { KeyspaceHost, Keyspaces, NamedKeyspace } from './keyspaces.ts'
 import { checkListing, clearAll } from './listing.ts'
 import { migrateAll } from './migration.ts'
-import { declaredIndex, decodedValue, isExpired, type State, stateNow } from './reading.ts'
+import { countLive, declaredIndex, decodedValue, isExpired, type State, stateNow } from './reading.ts'
 import { validated } from './schema.ts'
 import { checkKeyspace, checkValueCodec, encodedValue, merged, sumOf } from './typed-codec.ts'
 import { TypedReader } from './typed-reader.ts'
@@ -101,7 +101,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
       value: isolated(given.value),
       ...(given.schema && { schema: given.schema }),
     }
-    const indexes = Object.entries<KeyspaceIndex<Key, Value>>(given.indexes ?? {})
+    const indexes = Object.entries(given.indexes ?? {}) as [string, IndexDefinition<never, unknown>][]
     const declared = indexes.map(([indexName, index]) => new DeclaredIndex(name, options, indexName, index))
     const keyspace = keyspaces.open(name, options.key.name, declared)
     let checked: string | undefined
@@ -128,7 +128,9 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
       state,
       keyspace,
       codecs: options,
-      build: (index) => keyspaces.build(keyspace, index),
+      build: (index, ready) => keyspaces.build(keyspace, index, ready),
+      indexNames: new Map(declared.map(({ identity }) => [labelOf(identity), identity.name])),
+      countLive: (id, range) => countLive(host.engine, host.now(), id, range),
     })
     this.name = name
     this.#options = options
@@ -272,16 +274,17 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   }
 
   dropIndex(name: string): Promise<void> {
-    return this.#keyspaces.drop(this.#keyspace, name)
+    const stored = this.reading.indexNames.get(name)
+    return this.#keyspaces.drop(this.#keyspace, name, stored === name ? undefined : stored)
   }
 
   // ---- changes
 
   readonly #changes: ChangesOf<Key, Value> = {
-    put: (key, value, options, bytesOf = toBytes) => {
+    put: (key, value, options, bytesOf = toBytes, isChecked = false) => {
       const unnamed = options.keepExpiry ? kept : 0
       const expiresAt = this.#host.expiry(options.ttl) || unnamed
-      const valid = this.#validated(key, value)
+      const valid = isChecked ? value : this.#validated(key, value)
       const lifetime = { expiresAt, lease: options.lease === undefined ? unnamed : leaseOf(options) }
       const keyBytes = bytesOf(this.#options.key.encode(key), 'a key')
       return putChange(this.#keyspace.record.id, keyBytes, this.#encoded(key, valid, bytesOf), lifetime)
@@ -295,8 +298,8 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   }
 
   #warnOfDropped(): void {
-    for (const name of this.#keyspace.dormant.keys()) {
-      const problem = `the index ${name} of ${this.name} was dropped, so writes neither update nor check it`
+    for (const { record } of this.#keyspace.dormant.values()) {
+      const problem = `the index ${labelOf(record)} of ${this.name} was dropped, so writes neither update nor check it`
       warnOnce('ORBIT_INDEX_DROPPED', `${problem}; to rebuild it, await its ready()`)
     }
   }

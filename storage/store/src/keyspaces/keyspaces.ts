@@ -11,7 +11,8 @@ import { OrbitError } from '@orbitkv/base'
 import { type Change, deleteRangeChange, type Keyspace, Loads, latest, published } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import type { WritePath } from '../write-path.ts'
-import { type DeclaredIndex, type IndexIdentity, isSameIndex } from './declared-index.ts'
+import type { ReadyOptions } from './database-types.ts'
+import { type DeclaredIndex, type IndexIdentity, isSameIndex, labelOf } from './declared-index.ts'
 import {
   directoryVersion,
   type IndexRecord,
@@ -24,6 +25,7 @@ import { IndexBuilder, type Rebuild } from './index-builder.ts'
 import { IndexWriter } from './index-writer.ts'
 import { StaleEntries } from './stale-entries.ts'
 import { StoreIndex } from './store-index.ts'
+import { checkValueCodec } from './typed-rules.ts'
 
 const noBytes = new Uint8Array(0)
 /** A follower's id for a keyspace or index that its writer has not created. */
@@ -137,8 +139,16 @@ export class Keyspaces implements KeyspaceDirectory {
         indexes.filter(({ of }) => of === keyspace.record.id),
       )
       if (keyspace.isNew || keyspace.indexes.length > 0) this.#needsCompletion.set(keyspace.record.id, keyspace)
+      this.resumeBuilds(keyspace)
     }
     this.staleEntries.reset()
+  }
+
+  /** Starts or resumes the builds of a keyspace's indexes of fields, which need no program to declare them. */
+  resumeBuilds(keyspace: NamedKeyspace): void {
+    if (this.#follows) return
+    for (const index of keyspace.indexes)
+      if (index.record.fields !== undefined && index.record.builtAt === undefined) this.#builder.start(keyspace, index)
   }
 
   #reloadIndexes(keyspace: NamedKeyspace, records: readonly IndexRecord[]): void {
@@ -243,7 +253,7 @@ export class Keyspaces implements KeyspaceDirectory {
   }
 
   #newIndex(keyspace: NamedKeyspace, record: IndexRecord): StoreIndex {
-    return new StoreIndex(keyspace.record.name, record, this.staleEntries.schedule)
+    return new StoreIndex(keyspace.record, record, this.staleEntries.schedule)
   }
 
   #declare(keyspace: NamedKeyspace, declared: DeclaredIndex, reused?: StoreIndex): void {
@@ -262,8 +272,8 @@ export class Keyspaces implements KeyspaceDirectory {
   #activate(keyspace: NamedKeyspace, declared: DeclaredIndex, reused?: StoreIndex): void {
     const { identity, source } = declared
     const stored = keyspace.indexes.find(({ record }) => record.name === identity.name)
-    const index = this.define(keyspace, { ...identity, source }, reused)
-    const mustCheck = index === stored && index.declared?.source !== source
+    const index = this.define(keyspace, identity.fields ? identity : { ...identity, source }, reused)
+    const mustCheck = index === stored && identity.fields === undefined && index.declared?.source !== source
     index.declared = declared
     if (index.record.builtAt === undefined && !this.#follows) this.#builder.start(keyspace, index)
     if (mustCheck) index.checking = this.#builder.check(keyspace, index, !this.#follows, () => this.assertReadable())
@@ -272,10 +282,12 @@ export class Keyspaces implements KeyspaceDirectory {
   /** Finds or adds an index, and replaces a different one of the same name. The keyspace's next write records that. */
   define(
     keyspace: NamedKeyspace,
-    wanted: IndexIdentity & { readonly source: number },
+    wanted: IndexIdentity & { readonly source?: number },
     reused?: StoreIndex,
   ): StoreIndex {
-    const { id: of } = keyspace.record
+    const { id: of, name, valueCodec } = keyspace.record
+    // Such an index could not read any record, and so would refuse every write.
+    if (wanted.fields !== undefined && valueCodec !== undefined) checkValueCodec(name, valueCodec, 'structured')
     let index = keyspace.indexes.find(({ record }) => record.name === wanted.name)
     const replaced = index?.record ?? keyspace.dropped.get(wanted.name)
     if (index !== undefined && !isSameIndex(index.record, wanted)) {
@@ -301,28 +313,33 @@ export class Keyspaces implements KeyspaceDirectory {
   }
 
   /** Resolves once an index is built. The writer resumes a failed build, and a follower waits for the writer's. */
-  async build(keyspace: NamedKeyspace, index: StoreIndex): Promise<void> {
+  async build(keyspace: NamedKeyspace, index: StoreIndex, options: ReadyOptions = {}): Promise<void> {
     this.assertReadable()
-    if (!this.#follows && keyspace.dormant.get(index.record.name) === index) this.#activate(keyspace, index.functions)
+    if (!this.#follows && keyspace.dormant.get(index.record.name) === index) this.#activate(keyspace, index.declared!)
     for (let idleMs = 0; this.#follows && index.record.builtAt === undefined; idleMs += followPollMs) {
       if (idleMs >= buildIdleMsMax)
-        throw storeErrors.index_not_built({ keyspace: index.keyspace, index: index.record.name })
+        throw storeErrors.index_not_built({ keyspace: index.keyspace, index: labelOf(index.record) })
       const { version } = this.#followed
       await this.host.clock.sleep(followPollMs)
       this.assertReadable()
-      if (version !== this.#followed.version) idleMs = 0
+      if (version === this.#followed.version) continue
+      idleMs = 0
+      if (index.record.scanned !== undefined) options.onProgress?.({ records: index.record.scanned })
     }
-    await this.#builder.ready(keyspace, index)
+    await this.#builder.ready(keyspace, index, options)
   }
 
-  async drop(keyspace: NamedKeyspace, name: string): Promise<void> {
+  /** Drops every index that programs know by `label`, except the one whose stored name is `kept`. */
+  async drop(keyspace: NamedKeyspace, label: string, kept?: string): Promise<void> {
     this.assertReadable()
-    if (keyspace.dormant.delete(name)) return
-    const index = keyspace.indexes.find(({ record }) => record.name === name)
-    if (index === undefined) throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: name })
-    this.remove(keyspace, index)
-    keyspace.dormant.delete(name)
-    await this.host.settle({})
+    const isDropped = ({ record }: StoreIndex): boolean => labelOf(record) === label && record.name !== kept
+    const stored = keyspace.indexes.filter(isDropped)
+    for (const index of stored) this.remove(keyspace, index)
+    const dormant = [...keyspace.dormant.values()].filter(isDropped)
+    for (const { record } of dormant) keyspace.dormant.delete(record.name)
+    if (stored.length > 0) await this.host.settle({})
+    else if (dormant.length === 0 && kept === undefined)
+      throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: label })
   }
 
   /** Appends the deletion of an index. If this program declares it, it becomes dormant. */
@@ -333,7 +350,7 @@ export class Keyspaces implements KeyspaceDirectory {
     keyspace.dropped.set(index.record.name, index.record)
     keyspace.indexes.splice(keyspace.indexes.indexOf(index), 1)
     if (index.declared !== undefined) this.#declare(keyspace, index.declared, index)
-    index.failure = storeErrors.no_such_index({ keyspace: index.keyspace, index: index.record.name })
+    index.failure = storeErrors.no_such_index({ keyspace: index.keyspace, index: labelOf(index.record) })
     this.#forget(keyspace)
   }
 
@@ -446,7 +463,7 @@ function newKeyspace(record: KeyspaceRecord): NamedKeyspace {
 }
 
 function infoOf({ record, indexes }: NamedKeyspace): KeyspaceInfo {
-  return { ...record, indexes: indexes.map((index) => index.record.name) }
+  return { ...record, indexes: [...new Set(indexes.map(({ record }) => labelOf(record)))] }
 }
 
 /** The changes that mark an index as dropped and delete its entries. */

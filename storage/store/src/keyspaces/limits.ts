@@ -7,11 +7,16 @@ export const issuesMax = 3
 export const shownCharsMax = 80
 
 export const defaultPageEntries = 100
+/** The most records that a page with a filter reads, unless its limit is higher. */
+export const filteredMax = 10_000
+/** The most records that it reads in one step after its first. */
+export const filteredPerStep = 1000
 export const deletesPerBatch = 256
 export const migratedPerBatch = 128
 
 /** The engines' limit on a key. */
 export const entryBytesMax: number = 8 * 1024 + 64
 export const entriesPerRecordMax = 1000
+export const fieldsMax = 16
 /** How many records are compared with an index whose function has the same source text as before. */
 export const sampledRecords = 32

@@ -1,12 +1,13 @@
 /** Counts, pages and clears a range, for the store and for the client. Nothing here may import Node modules. */
 
-import { type Eventually, hasCode } from '@orbitkv/base'
+import { type Eventually, hasCode, isPromise } from '@orbitkv/base'
 import { fromLatin1, toLatin1 } from '@orbitkv/bytes/portable'
+import type { Codec } from '@orbitkv/codecs'
 import { argumentErrors } from '../argument-errors.ts'
-import { checkKnownOptions, optionNames } from '../options.ts'
+import { checkFunction, checkKnownOptions, optionNames } from '../options.ts'
 import type { TypedEntry } from './codec-types.ts'
-import type { PageCursor, TypedPage } from './database-types.ts'
-import { defaultPageEntries, deletesPerBatch } from './limits.ts'
+import type { PageOptions, ReadyOptions, TypedPage } from './database-types.ts'
+import { defaultPageEntries, deletesPerBatch, filteredMax, filteredPerStep } from './limits.ts'
 
 export interface ByteRange {
   readonly gt?: Uint8Array
@@ -19,9 +20,16 @@ export interface ByteRange {
 /** An entry with the bytes that it sorts by: its key, or its entry in an index. */
 export type Positioned<Key, Value> = readonly [position: Uint8Array, entry: TypedEntry<Key, Value>]
 
+export const pageOptionNames: readonly string[] = ['cursor', 'filter']
+
 /** Checks the options of a count, a page or a clear, which are those of a range and `more`. */
 export function checkListing(options: object, more: readonly string[] = []): void {
   checkKnownOptions(options, [...optionNames.range, ...more], 'range')
+}
+
+export function checkReady(options: ReadyOptions): void {
+  checkKnownOptions(options, ['onProgress'], 'ready')
+  if (options.onProgress !== undefined) checkFunction(options.onProgress, 'onProgress')
 }
 
 export async function countOf(items: AsyncIterable<unknown>): Promise<number> {
@@ -53,66 +61,89 @@ export async function clearAll(
   return count
 }
 
-/** What a cursor of a page of a keyspace belongs to. `range` has the encoded bounds of the options. */
-export function listOf(keyspace: string, options: { readonly prefix?: unknown }, range: ByteRange): string {
-  return JSON.stringify([keyspace, options.prefix === undefined || toLatin1(range.gte!)])
+/** What a cursor of a page of a keyspace belongs to. */
+export function listOf<Key>(keyspace: string, codec: Codec<Key>, { prefix }: { readonly prefix?: unknown }): string {
+  const encoded = prefix === undefined || codec.encode(prefix as Key)
+  return JSON.stringify([keyspace, typeof encoded === 'object' ? toLatin1(encoded) : encoded])
 }
 
 /**
- * A cursor belongs to `list` and to a direction. It does not belong to the bounds, which often move with the time of the
- * request. `scan` may return all its entries together.
+ * A cursor names a gap between two positions, and the way to go from there. It belongs to `list` and to its direction. It does
+ * not belong to the bounds, which often move with the time of the request. `scan` may return all its entries together.
  */
 export async function pageOf<Key, Value>(
   list: string,
   range: ByteRange,
-  { limit = defaultPageEntries, cursor }: PageCursor & { readonly limit?: number },
+  options: PageOptions<Key, Value> & { readonly limit?: number },
   scan: (
     range: ByteRange,
     limit: number,
   ) => AsyncIterable<Positioned<Key, Value>> | Eventually<Positioned<Key, Value>[]>,
 ): Promise<TypedPage<Key, Value>> {
+  const { limit = defaultPageEntries, cursor, filter } = options
   if (limit === 0) throw argumentErrors.bad_range({ problem: 'the limit of a page must be at least 1' })
+  if ('filter' in options) checkFunction(filter, 'filter')
   const tag = hashOf(`${list} ${range.reverse === true}`).toString(36)
-  const started = scan(cursor === undefined ? range : after(range, positionOf(cursor, tag)), limit + 1)
-  const scanned = started instanceof Promise ? await started : started
-  const found = Array.isArray(scanned) ? scanned : []
-  if (found !== scanned) for await (const one of scanned) found.push(one)
-  return {
-    entries: found.slice(0, limit).map(([, entry]) => entry),
-    cursor: found.length > limit ? cursorOf(found[limit - 1][0], tag) : undefined,
+  const [start, isBack] = cursor === undefined ? [undefined, false] : gapOf(cursor, tag)
+  const reverse = (range.reverse === true) !== isBack
+  const gapAfter = ([position]: Positioned<Key, Value>): string => toLatin1(position) + (reverse ? '' : '\0')
+  const found: Positioned<Key, Value>[] = []
+  let gap = start
+  for (let read = 0, step = limit + 1; step > 0; step = Math.min(2 * step, filteredPerStep, filteredMax - read)) {
+    const started = scan(beyond({ ...range, reverse }, gap), step)
+    const scanned = started instanceof Promise ? await started : started
+    const some = Array.isArray(scanned) ? scanned : []
+    if (some !== scanned) for await (const one of scanned) some.push(one)
+    for (const one of some) if (found.length <= limit && (!filter || matches(filter, one[1]))) found.push(one)
+    read += step
+    gap = found.length > limit ? gapAfter(found[limit - 1]) : some.length < step ? undefined : gapAfter(some[step - 1])
+    if (found.length > limit || gap === undefined) break
   }
+  const entries = found.slice(0, limit).map(([, entry]) => entry)
+  const [onward, back] = [cursorOf(gap, tag, isBack), cursorOf(start, tag, !isBack)]
+  return isBack
+    ? { entries: entries.reverse(), cursor: back, previous: onward }
+    : { entries, cursor: onward, previous: back }
+}
+
+function matches<Key, Value>(
+  filter: (value: Value, key: Key) => unknown,
+  { key, value }: TypedEntry<Key, Value>,
+): unknown {
+  const result = filter(value, key)
+  if (!isPromise(result)) return result
+  // Nothing awaits this promise, which would count as true.
+  result.catch(() => {})
+  throw argumentErrors.bad_argument({ name: 'filter', expected: 'a synchronous function', found: 'an async function' })
 }
 
 /** The rest of a range. A cursor may come from a visitor, so it never widens the range. */
-function after(range: ByteRange, position: Uint8Array): ByteRange {
-  const name = toLatin1(position)
+function beyond(range: ByteRange, gap: string | undefined): ByteRange {
+  if (gap === undefined) return range
   if (range.reverse) {
     const { lte, lt = lte, ...rest } = range
-    return lt !== undefined && name > toLatin1(lt) ? range : { ...rest, lt: position }
+    return lt !== undefined && gap > toLatin1(lt) ? range : { ...rest, lt: fromLatin1(gap) }
   }
   const { gte, gt = gte, ...rest } = range
   // A transaction's range of an index takes no `gt`.
-  return gt !== undefined && name < toLatin1(gt) ? range : { ...rest, gte: fromLatin1(`${name}\0`) }
+  return gt !== undefined && gap <= toLatin1(gt) ? range : { ...rest, gte: fromLatin1(gap) }
 }
 
-function cursorOf(position: Uint8Array, tag: string): string {
-  // `toBase64` would move a short array out of V8's heap, which costs as much as reading a record.
-  return `${tag}.${btoa(Reflect.apply(String.fromCharCode, 0, position))
-    .replaceAll('+', '-')
-    .replaceAll('/', '_')
-    .replaceAll('=', '')}`
+function cursorOf(gap: string | undefined, tag: string, isBack: boolean): string | undefined {
+  if (gap === undefined) return gap
+  return `${isBack ? '-' : ''}${tag}.${btoa(gap).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')}`
 }
 
-function positionOf(cursor: string, tag: string): Uint8Array {
-  const [, found, position] = (typeof cursor === 'string' && /^(\w+)\.([\w-]*)$/.exec(cursor)) || []
-  if (position === undefined || position.length % 4 === 1)
+function gapOf(cursor: string, tag: string): [gap: string, isBack: boolean] {
+  const [, back, found, gap] = (typeof cursor === 'string' && /^(-?)(\w+)\.([\w-]*)$/.exec(cursor)) || []
+  if (gap === undefined || gap.length % 4 === 1)
     throw argumentErrors.bad_range({ problem: 'the cursor is not that of a page' })
   if (found !== tag) {
     const problem =
       'the cursor is that of another keyspace, index, prefix or direction; leave it out to start this list'
     throw argumentErrors.bad_range({ problem })
   }
-  return fromLatin1(atob(position.replaceAll('-', '+').replaceAll('_', '/')))
+  return [atob(gap.replaceAll('-', '+').replaceAll('_', '/')), back === '-']
 }
 
 /** FNV-1a. */

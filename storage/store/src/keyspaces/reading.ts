@@ -1,9 +1,20 @@
 /** Shared by the keyspace readers: the state that they read, and the decoding of records. Internal to this package. */
 
-import { type At, type Engine, Loads, type missed, published, type RecordView } from '@orbitkv/engine'
+import {
+  type At,
+  type Engine,
+  type Keyspace,
+  Loads,
+  type missed,
+  published,
+  type Range,
+  type RecordView,
+} from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import type { Pin } from '../history.ts'
+import { expiryKeyspace } from '../keyspaces.ts'
 import type { ReadMeter } from '../read-meter.ts'
+import type { ReadyOptions } from './database-types.ts'
 import { membersOf, withDefaults } from './defaults.ts'
 import type { NamedKeyspace } from './keyspaces.ts'
 import { shown } from './schema.ts'
@@ -34,18 +45,23 @@ export interface Reading<Key, Value> {
   readonly keyspace: NamedKeyspace
   readonly codecs: Codecs<Key, Value>
   /** Resolves once an index is built. */
-  readonly build: (index: NamedKeyspace['indexes'][number]) => Promise<void>
+  readonly build: (index: NamedKeyspace['indexes'][number], options: ReadyOptions) => Promise<void>
+  /** The stored name of each index that the handle declares. */
+  readonly indexNames: ReadonlyMap<string, string>
+  /** Counts the committed keys of a range without visiting them. Returns undefined if that could count one that has expired. */
+  readonly countLive: (keyspace: Keyspace, range: Range) => number | undefined
 }
 
 /** Finds an index by name. Throws `store.no_such_index` if the program has not declared it. */
 export function declaredIndex(
-  { keyspace }: Pick<Reading<unknown, unknown>, 'keyspace'>,
-  name: string,
+  { keyspace, indexNames }: Pick<Reading<unknown, unknown>, 'keyspace' | 'indexNames'>,
+  label: string,
 ): NamedKeyspace['indexes'][number] {
+  const name = indexNames.get(label) ?? label
   const index =
     keyspace.indexes.find(({ record, declared }) => record.name === name && declared !== undefined) ??
     keyspace.dormant.get(name)
-  if (index === undefined) throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: name })
+  if (index === undefined) throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: label })
   return index
 }
 
@@ -70,6 +86,15 @@ export async function countAtOneRevision(state: State, count: (at: At) => Promis
   } finally {
     pin?.release()
   }
+}
+
+/** Implements `Reading.countLive`. The keys of the expiry index start with their time. */
+export function countLive(engine: Engine, now: number, keyspace: Keyspace, range: Range): number | undefined {
+  if (engine.capabilities.scansToCount === true) return undefined
+  const lt = Buffer.alloc(8)
+  lt.writeBigUInt64BE(BigInt(Math.floor(now) + 1))
+  for (const _ of engine.range(expiryKeyspace, { lt, limit: 1, at: published })) return undefined
+  return engine.count(keyspace, { ...range, at: published })
 }
 
 /** The most records that an asynchronous read visits in one synchronous step. */

@@ -9,10 +9,12 @@
  */
 
 import { equalBytes } from '@orbitkv/bytes'
+import { bytes, type Codec, float64, i32, structured, tuple, u32, u64, u64Big, utf8 } from '@orbitkv/codecs'
 import { type Change, copyKey, deleteChange, putChange, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
-import { type DeclaredIndex, type IndexIdentity, indexEntry } from './declared-index.ts'
-import type { IndexRecord } from './directory.ts'
+import { DeclaredIndex, type IndexIdentity, indexEntry, labelOf } from './declared-index.ts'
+import type { IndexRecord, KeyspaceRecord } from './directory.ts'
+import type { Fields } from './fields.ts'
 
 type StoredValue = Pick<RecordView, 'bytes' | 'valueStart' | 'valueBytes'>
 
@@ -40,9 +42,12 @@ export class StoreIndex {
   /** How many stale entries were left behind or skipped since they were last removed. */
   staleEntries = 0
   readonly #onStaleEntry: (() => void) | undefined
+  readonly #keyCodec: string
+  #ofFields: DeclaredIndex | undefined
 
-  constructor(keyspace: string, record: IndexRecord, onStaleEntry?: () => void) {
-    this.keyspace = keyspace
+  constructor(keyspace: Pick<KeyspaceRecord, 'name' | 'keyCodec'>, record: IndexRecord, onStaleEntry?: () => void) {
+    this.keyspace = keyspace.name
+    this.#keyCodec = keyspace.keyCodec
     this.record = record
     this.#onStaleEntry = onStaleEntry
   }
@@ -54,7 +59,7 @@ export class StoreIndex {
 
   /** Whether an entry is that of this record, and not left over from an earlier record with the same key. */
   belongsTo({ entry, key, revision }: StoredEntry, record: RecordView): boolean {
-    return record.createRevision <= revision || (this.declared !== undefined && this.yields(key, record, entry))
+    return record.createRevision <= revision || (this.hasFunctions && this.yields(key, record, entry))
   }
 
   /** Whether an earlier version has kept values unique, which this one cannot do until it has the entries of all records. */
@@ -76,8 +81,22 @@ export class StoreIndex {
     if (this.declared !== undefined && this.declared.source === this.mismatchedSource) throw this.declared.changed()
   }
 
-  /** Throws `store.index_undeclared`. */
+  /** Whether this store can compute the index's entries. */
+  get hasFunctions(): boolean {
+    return this.declared !== undefined || this.record.fields !== undefined
+  }
+
+  /** Throws `store.index_undeclared`. Those of an index of fields come from its record, whoever has declared it. */
   get functions(): DeclaredIndex {
+    if (this.record.fields !== undefined) {
+      this.#ofFields ??= new DeclaredIndex(
+        this.keyspace,
+        codecsOf(this.#keyCodec),
+        labelOf(this.record),
+        this.record as Fields,
+      )
+      return this.#ofFields
+    }
     if (this.declared !== undefined) return this.declared
     throw storeErrors.index_undeclared({ keyspace: this.keyspace, index: this.record.name })
   }
@@ -100,6 +119,20 @@ export class StoreIndex {
   deleteEntry(entry: Uint8Array): Change {
     return deleteChange(this.record.id, entry)
   }
+}
+
+/** The codecs of an index of fields. Keys are decoded only for error messages, which show those of other codecs as bytes. */
+function codecsOf(keyCodec: string): { key: Codec<unknown>; value: Codec<unknown> } {
+  const builtIn: Codec<unknown>[] = [utf8, tuple(), u32, u64, u64Big, i32, float64]
+  const codec = builtIn.find(({ name }) => name === keyCodec) ?? bytes
+  function decode(source: Uint8Array, offset: number, length: number): unknown {
+    try {
+      return codec.decode(source, offset, length)
+    } catch {
+      return bytes.decode(source, offset, length)
+    }
+  }
+  return { key: { ...bytes, decode } as Codec<unknown>, value: structured() }
 }
 
 export function storedEntryOf(found: RecordView): StoredEntry {

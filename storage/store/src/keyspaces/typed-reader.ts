@@ -9,8 +9,8 @@ import { checkArray, checkFunction, checkKnownOptions, checkOptionNames, optionN
 import { readMany } from '../read-many.ts'
 import { notMeasured } from '../read-meter.ts'
 import { keyEnd, keySource, toOwnBytes } from '../reader.ts'
-import type { PageCursor, TypedPage } from './database-types.ts'
-import { checkListing, countOf, listOf, pageOf } from './listing.ts'
+import type { PageOptions, TypedPage } from './database-types.ts'
+import { checkListing, countOf, listOf, pageOf, pageOptionNames } from './listing.ts'
 import {
   countAtOneRevision,
   decodedValue,
@@ -142,15 +142,19 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
     )
   }
 
-  async page(options: TypedRange<Key> & PageCursor = {}): Promise<TypedPage<Key, Value>> {
-    checkListing(options, ['cursor'])
-    const { cursor: _, ...whole } = options
+  async page(options: TypedRange<Key> & PageOptions<Key, Value> = {}): Promise<TypedPage<Key, Value>> {
+    checkListing(options, pageOptionNames)
+    const { cursor: _cursor, filter: _filter, ...whole } = options
     const bounds = this.toRange(whole)
-    return pageOf(listOf(this.reading.keyspace.record.name, options, bounds), bounds, options, (range, expected) =>
-      this.scan(
-        () => ({ ...range, expected }),
-        (record) => [copyKey(record), typedEntry(this.reading, record)] as const,
-      ),
+    return pageOf(
+      listOf(this.reading.keyspace.record.name, this.reading.codecs.key, options),
+      bounds,
+      options,
+      (range, expected) =>
+        this.scan(
+          () => ({ ...range, expected }),
+          (record) => [copyKey(record), typedEntry(this.reading, record)] as const,
+        ),
     )
   }
 

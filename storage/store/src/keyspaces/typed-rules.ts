@@ -26,11 +26,13 @@ export type {
   KeepExpiryOption,
   KeyspaceEntry,
   KeyspaceOptions,
+  NextPart,
   StandardSchema,
   TypedEntry,
   TypedRange,
 } from './codec-types.ts'
 export type * from './database-types.ts'
+export type * from './index-types.ts'
 export { shown, validated } from './schema.ts'
 export { argumentErrors }
 
@@ -62,10 +64,10 @@ export function checkKeyspace(name: string, options: UncheckedOptions): void {
 
 function checkIndex(name: string, definition: unknown): void {
   checkOptions(definition, name)
-  checkOptionNames(definition, optionNames.index, name)
-  const { by, version = 1 } = Object(definition)
-  if (typeof by === 'function' && Number.isInteger(version) && version >= 1) return
-  const expected = 'an object with a function `by` and an optional positive integer `version`'
+  const { by, fields, version = 1 } = Object(definition)
+  checkOptionNames(definition, fields ? optionNames.fields : optionNames.index, name)
+  if (fields || (typeof by === 'function' && Number.isInteger(version) && version >= 1)) return
+  const expected = 'an object with `fields`, or with a function `by` and an optional positive integer `version`'
   throw argumentErrors.bad_argument({ name, expected, found: shown(version) })
 }
 
@@ -115,7 +117,7 @@ export function badRecord(keyspace: string, key: string, cause: unknown): Error 
 
 type EncodedBounds = { [Name in 'gt' | 'gte' | 'lt' | 'lte']?: Uint8Array }
 
-/** Checks a range and encodes its bounds. A prefix becomes two bounds. */
+/** Checks a range and encodes its bounds. A prefix becomes two bounds, and those beside it apply to a tuple's next elements. */
 export function encodedBounds<Key>(
   codec: Codec<Key>,
   options: TypedRange<Key>,
@@ -124,19 +126,27 @@ export function encodedBounds<Key>(
   checkOptions(options)
   const { prefix, limit } = options
   checkLimit(limit)
-  checkBounds(options, prefix)
+  checkBounds(options)
   const bounds: EncodedBounds = {}
+  const encode = (key: unknown, name: string): Uint8Array => toBytes(codec.encode(key as Key), name)
+  if (prefix !== undefined) {
+    if (codec.prefixEnd === undefined) {
+      throw argumentErrors.bad_range({ problem: `the key codec ${codec.name} does not support prefixes` })
+    }
+    bounds.gte = encode(prefix, 'prefix')
+    const end = codec.prefixEnd(bounds.gte)
+    if (end) bounds.lt = end
+  }
   for (const name of optionNames.bounds) {
     const bound = options[name]
-    if (bound !== undefined) bounds[name] = toBytes(codec.encode(bound), name)
+    if (bound === undefined) continue
+    if (prefix === undefined) bounds[name] = encode(bound, name)
+    else if (Array.isArray(prefix)) {
+      const first = encode((prefix as unknown[]).concat(bound), name)
+      bounds[name[0] === 'g' ? 'gte' : 'lt'] = name === 'gt' || name === 'lte' ? codec.prefixEnd!(first)! : first
+    } else throw argumentErrors.bad_range({ problem: 'prefix and bounds cannot both be given, except for tuples' })
   }
-  if (prefix === undefined) return bounds
-  if (codec.prefixEnd === undefined) {
-    throw argumentErrors.bad_range({ problem: `the key codec ${codec.name} does not support prefixes` })
-  }
-  const gte = toBytes(codec.encode(prefix as Key), 'prefix')
-  const lt = codec.prefixEnd(gte)
-  return lt === undefined ? { gte } : { gte, lt }
+  return bounds
 }
 
 /** Encodes what a typed watch selects. */
@@ -158,11 +168,7 @@ export function checkLimit(limit: number | undefined): void {
   throw argumentErrors.bad_range({ problem: `limit is ${limit}: it must be a non-negative integer` })
 }
 
-export function checkBounds({ gt, gte, lt, lte }: Omit<TypedRange<unknown>, 'prefix'>, prefix: unknown): void {
-  const isBounded = [gt, gte, lt, lte].some((bound) => bound !== undefined)
-  if (prefix !== undefined && isBounded) {
-    throw argumentErrors.bad_range({ problem: 'prefix and bounds cannot both be given' })
-  }
+export function checkBounds({ gt, gte, lt, lte }: { readonly [Name in keyof EncodedBounds]?: unknown }): void {
   if (gt !== undefined && gte !== undefined)
     throw argumentErrors.bad_range({ problem: 'gt and gte cannot both be given' })
   if (lt !== undefined && lte !== undefined)

@@ -3,7 +3,7 @@
 import type { Transaction } from '../transactions/types.ts'
 import type { BatchBuilder, ConditionOptions, DeleteOptions, ExpiryOptions, Snapshot, WriteOptions } from '../types.ts'
 import type { KeepExpiryOption, KeyspaceEntry, TypedEntry, TypedRange } from './codec-types.ts'
-import type { DatabaseKeyspace, IndexKey, IndexKeyRange, Listing, Migrating } from './database-types.ts'
+import type { DatabaseKeyspace, IndexKey, IndexKeyRange, Listing, Migrating, ReadyOptions } from './database-types.ts'
 
 export type * from './codec-types.ts'
 
@@ -62,7 +62,7 @@ export interface IndexReader<Key, Value> extends IndexReads<Key, Value> {
    * Resolves once the index is built. If a value cannot be indexed, it fails with `store.not_unique` or
    * `store.index_failed`, and the error names the key. Calling it again resumes the build where it stopped.
    */
-  ready(): Promise<void>
+  ready(options?: ReadyOptions): Promise<void>
 }
 
 export interface KeyspacePutOptions extends WriteOptions, ConditionOptions, ExpiryOptions {
@@ -90,8 +90,12 @@ export interface KeyspaceBatch<Key, Value> {
 
 /** A keyspace inside a transaction. Reads see the transaction's own writes. */
 export interface KeyspaceTransaction<Key, Value, IndexName extends string = never> extends KeyspaceReads<Key, Value> {
-  /** Buffers a put until the transaction commits. */
-  put(key: Key, value: Value, options?: ExpiryOptions & KeepExpiryOption): void
+  /** Buffers a put until the transaction commits. With `ifAbsent`, it throws `store.conflict` if the key exists. */
+  put(key: Key, value: Value, options?: ExpiryOptions & KeepExpiryOption & { readonly ifAbsent?: boolean }): void
+  /** Reads the key, buffers the result of `change` as the keyspace's `merge` would store it, and returns that. */
+  merge(key: Key, change: (value: Value | undefined) => Value | undefined, options?: ExpiryOptions): Value | undefined
+  /** Adds `by` (default 1) and returns the sum. A missing key counts as 0. */
+  increment(key: Key, by?: Value & (number | bigint), options?: ExpiryOptions): Value
   /** Buffers a delete until the transaction commits. */
   delete(key: Key): void
   /** The index reflects the transaction's own writes. */
@@ -146,6 +150,6 @@ export interface TypedKeyspace<Key, Value, IndexName extends string = never>
    * })
    */
   in(tx: Transaction): KeyspaceTransaction<Key, Value, IndexName>
-  /** Deletes an index. If it is declared again later, it is rebuilt. */
+  /** Deletes every index of this name, except one of fields that this keyspace declares. A later declaration rebuilds it. */
   dropIndex(name: string): Promise<void>
 }

@@ -2,21 +2,33 @@
 
 import { fromLatin1, toLatin1 } from '@orbitkv/bytes/portable'
 import type { Change, Keyspace, Range } from '@orbitkv/engine'
+import { storeErrors } from '../errors.ts'
 import { keepsLifetime, lifetimeAfter } from '../kept-expiry.ts'
+import { sumOf } from '../keyspaces/counters.ts'
 import { EntryCheck } from '../keyspaces/entry-check.ts'
 import { EntryReader, type Found, type OwnWrites } from '../keyspaces/index-reader.ts'
+import { merged } from '../keyspaces/merged.ts'
 import { declaredIndex, type Reading } from '../keyspaces/reading.ts'
 import type { StoreIndex } from '../keyspaces/store-index.ts'
 import { TypedReader } from '../keyspaces/typed-reader.ts'
 import type { KeepExpiryOption, KeyspaceTransaction } from '../keyspaces/types.ts'
-import { checkKnownOptions, checkOptionNames, optionNames } from '../options.ts'
+import { checkFunction, checkKnownOptions, checkOptionNames, optionNames } from '../options.ts'
 import type { toBytes } from '../reader.ts'
 import type { ExpiryOptions } from '../types.ts'
 import type { StoreTransaction } from './transaction.ts'
 
+const putOptionNames = [...optionNames.typedExpiry, 'ifAbsent']
+
 /** Encodes a keyspace's puts and deletes as changes. */
 export interface ChangesOf<Key, Value> {
-  put(key: Key, value: Value, options: ExpiryOptions & KeepExpiryOption, bytesOf?: typeof toBytes): Change
+  /** With `isChecked`, the value is stored without passing through the schema. */
+  put(
+    key: Key,
+    value: Value,
+    options: ExpiryOptions & KeepExpiryOption,
+    bytesOf?: typeof toBytes,
+    isChecked?: boolean,
+  ): Change
   delete(key: Key, bytesOf?: typeof toBytes): Change
 }
 
@@ -75,9 +87,40 @@ export class TypedTransaction<Key, Value, IndexName extends string>
     this.#changes = changes
   }
 
-  put(key: Key, value: Value, options: ExpiryOptions & KeepExpiryOption = {}): void {
-    checkKnownOptions(options, optionNames.typedExpiry, 'a put in a transaction')
+  put(key: Key, value: Value, options: ExpiryOptions & KeepExpiryOption & { readonly ifAbsent?: boolean } = {}): void {
+    checkKnownOptions(options, putOptionNames, 'a put in a transaction')
     const change = this.#changes.put(key, value, options)
+    if (options.ifAbsent && this.has(key)) {
+      const { revision } = this.#tx.find(change.keyspace, change.key, 0, change.key.length)!
+      throw storeErrors.conflict({ found: revision, expected: 0 })
+    }
+    this.#write(change)
+  }
+
+  merge(
+    key: Key,
+    change: (value: Value | undefined) => Value | undefined,
+    options: ExpiryOptions = {},
+  ): Value | undefined {
+    checkKnownOptions(options, optionNames.expiry, 'a merge in a transaction')
+    checkFunction(change, 'change')
+    const { codecs, keyspace } = this.reading
+    const value = merged(change, () => this.get(key), codecs.schema, keyspace.record.name, key)
+    if (value === undefined) this.delete(key)
+    else this.#write(this.#changes.put(key, value, { ...options, keepExpiry: true }, undefined, true))
+    return value
+  }
+
+  increment(key: Key, by?: Value & (number | bigint), options?: ExpiryOptions): Value {
+    const { codecs, keyspace } = this.reading
+    return this.merge(
+      key,
+      (value) => sumOf(keyspace.record.name, codecs.value, key, value, by) as Value,
+      options,
+    ) as Value
+  }
+
+  #write(change: Change): void {
     const { keyspace, key: bytes, value: valueBytes } = change
     const { expiresAt, lease } = keepsLifetime(change)
       ? lifetimeAfter(change, this.#tx.find(keyspace, bytes, 0, bytes.length))
