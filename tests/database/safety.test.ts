@@ -51,6 +51,17 @@ for (const place of ['embedded', 'on three shards'] as const) {
       assert.equal(await balances.get('a'), undefined)
     })
 
+    await t.test('a merge that returns the member which it has assigned keeps the record', async () => {
+      const people = db.keyspace<unknown>('people')
+      await people.put('ada', { name: 'Ada' })
+      for (const member of [['x'], new Date(), null, 1])
+        await assert.rejects(
+          people.merge('ada', () => member),
+          { code: 'store.bad_argument' },
+        )
+      assert.deepEqual(await people.get('ada'), { name: 'Ada' })
+    })
+
     await t.test('a cursor belongs to its keyspace, index, prefix and direction, but not to its bounds', async () => {
       const by = (status: string): string => status
       const [issues, others] = ['issues', 'others'].map((name) =>

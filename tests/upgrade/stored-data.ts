@@ -158,7 +158,6 @@ test('a cluster upgrades node by node and to two workers under load, and no requ
 
 test('each effect of an actor happens once while shards move between released and upgraded nodes', async (context) => {
   const installations = [install(context), install(context), install(context)]
-  installations[0].install(root)
   // The release refuses the options that the examples have gained since.
   const bank = ['tests/actors/bank.ts', 'examples/actors/transfer.ts', 'node_modules/valibot']
   for (const { path } of installations)
@@ -167,6 +166,10 @@ test('each effect of an actor happens once while shards move between released an
     launcher: installations[index].launcher,
     args: ['--actors', join(installations[index].path, bank[0])],
   }))
+  await cluster.nodes[0].kill('SIGTERM')
+  installations[0].install(root)
+  await cluster.nodes[0].start()
+  await cluster.untilHealthy()
   const db = await client.connect(
     cluster.nodes.map(({ url }) => url),
     { timeout: 120_000 },

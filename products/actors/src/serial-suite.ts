@@ -217,7 +217,7 @@ export async function compareSerially(
   })
   const cancellations = Array.from({ length: random.below(3) }, (_, index) => {
     const victim = random.below(6)
-    return delay(random.below(12 * beatMs)).then(() => call('cancel', victim, `cancel ${index}`))
+    return delay(random.below(12 * beatMs)).then(() => call('cancel', victim, `cancel-${index}`))
   })
   let isSent = false
   async function watch(): Promise<Context['state']> {

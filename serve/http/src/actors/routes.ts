@@ -8,7 +8,7 @@ import * as v from 'valibot'
 import * as fields from '../fields.ts'
 import { type ApiRequest, type Route, route } from '../route.ts'
 import { deadLetterRoutes, deploymentRoutes, runRoutes } from './admin-routes.ts'
-import { callRoutes, followRoutes, loginRoute, typeStreamsRoute } from './call-routes.ts'
+import { callRoutes, followRoutes, loginRoute } from './call-routes.ts'
 import {
   args,
   authorized,
@@ -36,7 +36,6 @@ export function actorRoutes(gateway: ActorGateway, { reload }: { reload(): Promi
     ...callRoutes(gateway),
     ...followRoutes(gateway),
     loginRoute,
-    typeStreamsRoute,
     ...inspecting(deadLetterRoutes(gateway)),
     ...webhookRoutes(gateway, 'server'),
     ...inspecting(runRoutes(gateway)),

@@ -1,6 +1,6 @@
 /** Calls the function of a merge, for the store and for the client. Nothing here may import Node modules. */
 
-import { isPromise } from '@orbitkv/base'
+import { isDate, isPromise } from '@orbitkv/base'
 import { isRestored } from '@orbitkv/codecs'
 import { argumentErrors } from '../argument-errors.ts'
 import { indexErrors } from '../index-errors.ts'
@@ -82,11 +82,12 @@ function resultOf<Value>(
   if (result === deleteRecord) return undefined
   if (result === undefined && value !== undefined) throw indexErrors.merge_without_result({ keyspace, key: shown(key) })
   // `(user) => user.visits++` changes a member, and returns that member instead of the record.
-  if (Object(value) === value && Object(result) !== result && result !== null) {
+  const kind = result === null ? 'null' : Array.isArray(result) ? 'an array' : isDate(result) ? 'a Date' : undefined
+  if (kind === undefined ? Object(value) === value && Object(result) !== result : isRecord(value)) {
     throw argumentErrors.bad_argument({
       name: `the result of the merge of ${shown(key)} in ${keyspace}`,
       expected: 'the whole record (use put to store another type)',
-      found: `a ${typeof result}`,
+      found: kind ?? `a ${typeof result}`,
     })
   }
   return result
