@@ -66,14 +66,20 @@ async function readBack(vault: BackupRepository, full: Manifest, signal?: AbortS
       return false
     }
   }
-  await tryReplace(vault.objects, readMarkKey(storeId, sequence), empty)
+  // Without the mark, the next pruning only reads the backup again.
+  await tryMark(vault, [readMarkKey(storeId, sequence)])
   return true
 }
 
-/** A marked piece counts as lost, so the next backup of its chain is a full one. The credentials may be read-only. */
-export async function markDamaged(vault: BackupRepository, pieceKeys: readonly string[]): Promise<void> {
+/** A marked piece counts as lost, so the next backup of its chain is a full one. */
+export function markDamaged(vault: BackupRepository, pieceKeys: readonly string[]): Promise<void> {
+  return tryMark(vault, pieceKeys.map(damageMarkOf))
+}
+
+/** The target may be full, or the credentials may allow no uploads. */
+async function tryMark(vault: BackupRepository, marks: readonly string[]): Promise<void> {
   try {
-    for (const key of pieceKeys) await tryReplace(vault.objects, damageMarkOf(key), empty)
+    for (const mark of marks) await tryReplace(vault.objects, mark, empty)
   } catch (error) {
     if (!(error instanceof OrbitError)) throw error
   }
