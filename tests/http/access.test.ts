@@ -263,10 +263,7 @@ test('one server, every interface', async (t) => {
       for (const outcome of ['ok', 'failed'])
         assert.ok(count({ event: 'login', protocol, user: 'app', outcome }), protocol)
     }
-    assert.equal(
-      count({ event: 'user', user: 'default', action: 'deleted', target: 'temporary' }),
-      interfaces.length,
-    )
+    assert.equal(count({ event: 'user', user: 'default', action: 'deleted', target: 'temporary' }), interfaces.length)
     assert.equal(count({ action: 'config|set', target: 'requirepass timeout', address: '127.0.0.1' }), 1)
     assert.equal(count({ event: 'admin', user: 'viewer', target: '/v1/backups', outcome: 'denied' }), 1)
     assert.doesNotMatch(text, /(admin|stale|new)-password|[0-9a-f]{64}/)

@@ -37,7 +37,10 @@ test(`orders on a cluster agree with a plain model, seed ${seed}`, { skip: missi
     ...Object.entries(rulesOf(name)).map(([rule, value]) => `${snakeCase(rule)} = "${value}"`),
   ])
   const configure = (top: string) =>
-    writeFileSync(file, [top, ...tables, '[archive]', `parquet = "${archive}"`, 'interval = "1h"', 'kept = "1ms"'].join('\n'))
+    writeFileSync(
+      file,
+      [top, ...tables, '[archive]', `parquet = "${archive}"`, 'interval = "1h"', 'kept = "1ms"'].join('\n'),
+    )
   configure('')
   const ports = [await freePort(), await freePort(), await freePort()]
   const cluster = new TestCluster(t, { args: [`--orders=${file}`], env: { ORBIT_CLUSTER_SHARDS: '2' } })

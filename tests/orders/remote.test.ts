@@ -136,7 +136,8 @@ test('a remote client', async (t) => {
   })
 
   await t.test('the default user may leave out its name, also after a login and beside a client order id', async () => {
-    const { user: _, ...unnamed } = placement('own')
+    const unnamed = placement('own')
+    Reflect.deleteProperty(unnamed, 'user')
     const anonymous = await connectOrders(url)
     const loggedIn = await connectOrders(url, { password: 'any' })
     t.after(() => Promise.all([anonymous.close(), loggedIn.close()]))

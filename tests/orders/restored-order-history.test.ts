@@ -16,7 +16,11 @@ test('a history leaves out the orders of deleted files after a restore too', asy
   /** Archives each named order in its own file, deletes the oldest files, and lists the history. */
   async function run(directory: string, names: readonly string[], deleted: number): Promise<string[]> {
     const store = await open(`${path}/${directory}`)
-    const orders = await openOrders(store, { instruments, archiveKeptMs: 1, archive: await parquetArchive(`${path}/archive`) })
+    const orders = await openOrders(store, {
+      instruments,
+      archiveKeptMs: 1,
+      archive: await parquetArchive(`${path}/archive`),
+    })
     try {
       for (const clientOrderId of names) {
         await orders.place({ ...customer, clientOrderId, side: 'buy', price: '5', quantity: '1' })

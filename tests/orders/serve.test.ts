@@ -148,7 +148,10 @@ test('a sharded server over HTTP and gRPC', async (t) => {
       details: /^orders.bad_request: side/,
     })
     const stream = client.executeStream!(metadataOf('bob'))
-    for (const [type, more] of Object.entries({ AMEND: { quantity: '5', version: 1 }, REDUCE: { quantity: '1', version: 2 } })) {
+    for (const [type, more] of Object.entries({
+      AMEND: { quantity: '5', version: 1 },
+      REDUCE: { quantity: '1', version: 2 },
+    })) {
       stream.write({ commands: [{ type: `COMMAND_TYPE_${type}`, instrument, id: 3, ...more }] })
     }
     stream.end()

@@ -84,7 +84,7 @@ export async function programs(db: OrbitDatabase): Promise<void> {
   // @ts-expect-error: a read must be awaited
   users.get('ada').email
   // @ts-expect-error: so must a condition
-  if (users.has('ada')) return
+  users.has('ada') satisfies boolean
   // @ts-expect-error: a range needs `for await`
   for (const _ of users.range());
   // @ts-expect-error: only a number can be incremented

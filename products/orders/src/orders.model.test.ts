@@ -30,7 +30,15 @@ for (const seed of seedsFor('orders', { kept: [1], fresh: 1 })) {
     const clock = new SimulatedClock()
     const archive = memoryArchive()
     const instruments = Object.fromEntries(names.map((name) => [name, rulesOf(name)]))
-    const options = { instruments, archive, clock, archiveIntervalMs: 3_600_000, archiveKeptMs: 1, onError: assert.ifError, settle }
+    const options = {
+      instruments,
+      archive,
+      clock,
+      archiveIntervalMs: 3_600_000,
+      archiveKeptMs: 1,
+      onError: assert.ifError,
+      settle,
+    }
     // The first half of the rounds settles funds.
     let current: EmbeddedOptions = options
     const embedded = await Embedded.open(t, current, { clock, disk: new MemoryDisk(), misses: { seed, share: 0.05 } })

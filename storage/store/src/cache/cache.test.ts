@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { encodeText } from '@orbitkv/bytes'
-import { deleteRangeChange, putChange, } from '@orbitkv/engine'
+import { deleteRangeChange, putChange } from '@orbitkv/engine'
 import { Cache } from './cache.ts'
 import { Entries } from './entries.ts'
 import { type CachePolicy, cachedBytes } from './types.ts'
