@@ -1,6 +1,7 @@
 /** A restore with a cold tier, and a small run of restore-drill.ts. `npm run test:restore` runs a large one. */
 
 import assert from 'node:assert/strict'
+import { rmSync } from 'node:fs'
 import { test } from 'node:test'
 import { tiersOf } from 'orbitkv'
 import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
@@ -23,17 +24,23 @@ test('a restore fills a new cold bucket, from which the cluster serves', {
   const store = await openTiered(data, { coldTarget: `s3://bucket/orbit?endpoint=${s3.endpoint}` })
   await fill(store)
   await tiersOf(store).move('cold')
-  await store.backup(`${root}/backups`)
+  const { time } = await store.backup(`${root}/backups`)
   await store.close()
   const cluster = new TestCluster(t, { size: 1, env: { ...s3Env, ...coldEnv(s3.endpoint) } })
   await cluster.startCoordinator()
   const node = await cluster.addNode()
   node.env.ORBIT_DATA_TIERING_COLD_BUCKET = 'bucket/another'
   const flags = ['--cluster', '--cluster-size=1', '--node-id=n1', '--from', `${root}/backups`, '--data', node.data]
-  const { code, stdout, stderr } = await orbit(['restore', ...flags, '--take-over'], { env: node.env })
+  const restoreAt = (at: number) =>
+    orbit(['restore', ...flags, '--take-over', '--at', new Date(at).toISOString()], { env: node.env })
+  assert.match((await restoreAt(Date.now() + 1000)).stderr, /backup\.not_reached/)
+  const { code, stdout, stderr } = await restoreAt(time)
   assert.equal(code, 0, stderr)
   const { owner } = JSON.parse((await orbit(['backup', 'list', '--to', `${root}/backups`, '--json'])).stdout)
   assert.ok(stdout.includes(`of cluster ${owner}`), stdout)
+  // A node may repeat the command at each start, even when the backups are gone.
+  rmSync(`${root}/backups`, { recursive: true })
+  assert.equal((await restoreAt(time)).code, 0)
   await node.start()
   await cluster.untilHealthy()
   assert.equal(await (await fetch(`${node.url}/v1/kv/${keyOf(1)}`)).text(), valueOf(1))

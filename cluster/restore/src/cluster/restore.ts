@@ -41,6 +41,8 @@ export interface ClusterRestoreOptions extends RestoreMachine {
   /** The id of the backup set, if the repository has several. */
   readonly setId: string | undefined
   readonly moment: Moment
+  /** May refuse the set before anything is written. A node that has nothing left to restore does not call it. */
+  readonly checkSource?: (set: BackupSet) => Promise<void>
   /** The node's data directory. */
   readonly path: string
   readonly coordinator: Coordinator
@@ -104,6 +106,7 @@ export class ClusterRestore {
       this.#options.moment,
     )
     checkSet(set, this.#options.moment, repository.where)
+    await this.#options.checkSource?.(set)
     await claimDirectory(disk, path)
     await makeDurableDirectory(disk, clusterPath(path))
     const lock = disk.lock(lockPath(clusterPath(path)))

@@ -60,6 +60,11 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
     randomUint32: realRandomUint32,
     remove: (directory) => rm(directory, { recursive: true, force: true }),
     setId: args.text('store'),
+    async checkSource(set) {
+      // It refuses a time that the backups do not cover.
+      if (moment !== undefined && 'time' in moment)
+        await resolveSetMoment({ repository, set, moment }, undefined, () => {})
+    },
     patienceMs: config.get('cluster.join_timeout'),
     replicas: Math.min(size, config.get('cluster.replicas')),
     node: {
@@ -77,13 +82,6 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
     report: (state) => progress.write(`${progressLine(state)}\n`),
   })
   const run = async (): ReturnType<typeof restore.run> => {
-    // It refuses a time that the backups do not cover.
-    if (moment !== undefined && 'time' in moment)
-      await resolveSetMoment(
-        { repository, set: await pickSet(repository, args.text('store'), moment), moment },
-        undefined,
-        () => {},
-      )
     const result = await restore.run()
     // A node may repeat the command at each start, long after another cluster has taken the target over.
     if (
