@@ -150,7 +150,7 @@ test('the sections of S3 and tiering apply with the lines that the server advise
   await eventually(() => countIn('orbit/'))
   await after.stop()
   // Data stays hot while the history needs it.
-  await orbitOk(['compact'], { folder, env: s3Env })
+  await orbitOk(['compact', '--drop-history'], { folder, env: s3Env })
   const { stdout } = await orbitOk(['tier', 'move', '--to=warm'], { folder, env: s3Env })
   assert.notDeepEqual(globSync('DIRECTORY/**/*.*', { cwd: folder }), [], stdout)
   await orbitOk(['tier', 'move', '--to=cold'], { folder, env: s3Env })
