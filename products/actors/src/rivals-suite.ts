@@ -74,7 +74,6 @@ async function work(stage: Stage, ctx: Context, { name, seed }: Rival): Promise<
 
 const Helper = defineActor({
   name: 'helper',
-  strict: true,
   state: () => ({}),
   methods: {
     rest: (ctx, ms: number) => ctx.sleep(ms),
@@ -86,7 +85,6 @@ const Helper = defineActor({
 export function rivalTypes(stage: Stage) {
   const Till = defineActor({
     name: 'till',
-    strict: true,
     state,
     attempts: 1000,
     retryDelay: 1,

@@ -46,7 +46,7 @@ export interface OutputInfo {
    * receiver should then discard the call's earlier output.
    */
   readonly index: number
-  /** Differs each time `index` starts at 0. Absent from a node of an older release. */
+  /** Differs each time `index` starts at 0. */
   readonly attempt?: string | undefined
   /** The step that sent the chunk. Each step counts its output from 0. */
   readonly step?: string | undefined
@@ -131,7 +131,6 @@ export interface ActorInfo {
   /** The first 100 reminders by name, and the newest 100 dead letters. */
   readonly reminders: ReminderInfo[]
   readonly deadLetters: DeadLetter[]
-  /** Absent from a node of an older release. */
   readonly details?: ActorDetails | undefined
 }
 
@@ -139,7 +138,6 @@ export interface ActorInfo {
 export interface ActorDetails {
   /** The methods and hooks in progress. Several run only if they are reentrant or shared. */
   readonly running: { readonly method: string; readonly durationMs: number; readonly run?: string }[]
-  /** Absent from a node of an older release. */
   readonly runs?: RunInfo[]
   /** The exclusive method that holds the actor, and its run if it has become one. */
   readonly heldBy?: RunInfo['heldBy']
