@@ -146,3 +146,17 @@ test('a parent keeps what it has noted about finished children, and its cancella
   await Promise.all([failed, cancelled])
   assert.deepEqual(paid, ['ann'])
 })
+
+test('authenticate refuses a caller for whom it finds nobody, and admits the id 0', async (t) => {
+  const found = [undefined, null, false, '', 0]
+  const Room = defineActor({
+    name: 'room',
+    state: () => ({}),
+    authenticate: ({ credentials }) => found[Number(credentials)],
+    methods: { who: (ctx) => ctx.caller },
+  })
+  const actors = await new World(t).open([Room])
+  const callers = found.map((_, index) => actors.get(Room, 'a', { credentials: `${index}` }).who())
+  const outcomes = await Promise.all(callers.map((caller) => caller.catch((error) => error.code)))
+  assert.deepEqual(outcomes, [...Array(4).fill('actors.unauthenticated'), 0])
+})

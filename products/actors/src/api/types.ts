@@ -317,8 +317,8 @@ export interface ActorDefinition<
   /** How many events each actor keeps. Default: 1,000. */
   readonly eventsMax?: number
   /**
-   * Authenticates an external call or subscription, and refuses it by throwing, or by returning undefined, null or false.
-   * Any other result becomes `ctx.caller`. Declare
+   * Authenticates an external call or subscription, and refuses it by throwing, or by returning undefined, null, false
+   * or an empty string. Any other result becomes `ctx.caller`. Declare
    * it before `methods`, so that its type is inferred. A network error, or an error with `retry: 'later'`, reports an
    * outage instead, and the client tries again.
    */

@@ -17,8 +17,9 @@ export async function runAuthenticate(type: LoadedType, input: string): Promise<
 async function callerOf({ name, definition }: LoadedType, request: AuthenticationRequest): Promise<string> {
   try {
     const caller = await definition.authenticate?.(request)
-    if (caller !== undefined && caller !== null && caller !== false) return encodeJson(caller, 'the caller')
-    throw new Error(`authenticate returned ${caller}; to admit a caller without a name, return {}`)
+    if (caller !== undefined && caller !== null && caller !== false && caller !== '')
+      return encodeJson(caller, 'the caller')
+    throw new Error(`authenticate returned ${JSON.stringify(caller)}; to admit a caller without a name, return {}`)
   } catch (error) {
     const actor = { type: name, id: request.id }
     if (isOutage(error)) throw actorErrors.auth_unavailable({ actor: labelOf(actor) }, error)
