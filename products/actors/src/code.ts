@@ -88,8 +88,14 @@ export interface TurnStart {
   /** Present if the turn continues a stored run. */
   readonly run?: RunStart | undefined
   readonly isShared?: true | undefined
-  /** Present if the turn is shared only on trial. With `signal`, the method passes only if it signals or cancels a run. */
-  readonly trial?: 'call' | 'signal' | undefined
+  /**
+   * Present if the turn is shared only on trial. The method passes if it only signals or cancels runs. If it does nothing:
+   * - `call`: it passes.
+   * - `read`: it passes if it looks like a read, since an earlier call is waiting.
+   * - `signal`: it passes only if it has returned a promise.
+   * - `ordered`: it does not pass, since an earlier call of its own caller is waiting.
+   */
+  readonly trial?: 'call' | 'read' | 'signal' | 'ordered' | undefined
   /** Present for a message or reminder. */
   readonly draws?: Draws | undefined
 }
@@ -156,7 +162,7 @@ export type RunChange =
       readonly run: string
       readonly method: string
       readonly args: string
-      readonly keepsFailed?: boolean
+      readonly replace: boolean
     }
   | { readonly kind: 'signal'; readonly run: string; readonly name: string; readonly value: string }
   | { readonly kind: 'cancel'; readonly run: string }

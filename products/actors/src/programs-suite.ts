@@ -253,10 +253,17 @@ async function perform(scope: Scope, operations: Record<string, Operation>, coun
 /** A quarter of the programs end by a cancellation, and are cancelled again while they compensate. */
 async function main(ctx: Context, outside: Outside, seed: number): Promise<string> {
   const scope: Scope = { ctx, outside, random: new Random(seed), name: '', held: [], values: [], checks: [] }
+  const tidy = async (): Promise<unknown[]> => [
+    await codeOf(pause(scope)),
+    await codeOf(step(scope, () => 0, 'tidy')),
+    await codeOf(ctx.call(peer, ctx.id).take('tidy')),
+  ]
   try {
     await perform(scope, { ...simple, ...compound }, 10)
     await pause(scope)
     if (scope.random.chance(4)) {
+      // Only the refusal of work that has been repeated may be caught without failing the run.
+      scope.values.push(await tidy(), await tidy())
       const neverAwaited = async () => await ctx.sleep(day)
       void neverAwaited()
       ctx.send(program, ctx.id).stop(ctx.run.id)
@@ -265,9 +272,7 @@ async function main(ctx: Context, outside: Outside, seed: number): Promise<strin
     return JSON.stringify(scope.values)
   } finally {
     scope.values.push(
-      await codeOf(pause(scope)),
-      await codeOf(step(scope, () => 0, 'tidy')),
-      await codeOf(ctx.call(peer, ctx.id).take('tidy')),
+      await tidy(),
       sequential.write(scope),
       scope.checks.map((check) => check()),
     )

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { defineActor, TerminalError } from './api/index.ts'
-import { runWorld } from './run-suite.ts'
+import { job, runWorld } from './run-suite.ts'
 import { outcomeOf, type Script } from './world-suite.ts'
 
 test('an option is refused unless it has the value that is the rule', () => {
@@ -88,4 +88,53 @@ test('a start refuses a failed run, unless it is told to replace it', async (t) 
   assert.equal(await outcomeOf(call((ctx) => ctx.start('job', next))), 'actors.run_failed')
   await call((ctx) => ctx.start('job', { ...next, replace: true }))
   assert.equal(await outcome(), 'new')
+})
+
+const compensations: Record<string, (refund: () => Promise<unknown>) => Promise<unknown>> = {
+  allSettled: (refund) => Promise.allSettled([refund(), refund()]),
+  catch: (refund) => refund().catch(() => {}),
+}
+for (const [name, compensate] of Object.entries(compensations)) {
+  for (const rethrows of [true, false]) {
+    test(`a refund whose refusal is lost in ${name} fails the run, and a retry makes it: rethrows ${rethrows}`, async (t) => {
+      const { world, start, runs, outcome } = await runWorld(t)
+      let cancellable = true
+      let isRefunded = false
+      await start(async (ctx) => {
+        const step = (name: string, work: () => unknown, options = {}) => ctx.step(name, () => work(), options)
+        try {
+          await step('charge', () => world.clock.sleep(100))
+        } catch (error) {
+          await compensate(() => step('refund', () => (isRefunded = true), { cancellable }))
+          if (rethrows) throw error
+        }
+      })
+      await runs().cancel(job)
+      assert.match(String(await outcome()), /so step refund did not begin/)
+      cancellable = false
+      await runs().retry(job)
+      await world.pass(500)
+      assert.deepEqual([isRefunded, (await runs().count()).failed], [true, 0])
+    })
+  }
+}
+
+test('a pool that catches the failure of each item ends quietly after a cancellation', async (t) => {
+  const { world, start, runs, outcome } = await runWorld(t)
+  await start(async (ctx) => {
+    const queue = ['ann', 'bob', 'cy', 'dee', 'eve'].values()
+    async function work() {
+      for (const person of queue) {
+        try {
+          await ctx.step('render', () => person)
+          await ctx.step(`mail ${person}`, () => world.clock.sleep(100))
+        } catch {}
+      }
+    }
+    await Promise.all([work(), work()])
+    return 'ended'
+  })
+  await world.pass(50)
+  await runs().cancel(job)
+  assert.deepEqual([await outcome(), world.errors], ['ended', []])
 })

@@ -243,3 +243,71 @@ export async function compareSerially(
   const expected = [...new Set(plain.effects)].filter((one) => effects.includes(one) || !plain.optional.has(one))
   assert.deepEqual({ actor, ...actual, effects }, { actor, ...plain.state, effects: expected })
 }
+
+const cartState = () => ({ items: [] as number[], quantity: 0, isCancelled: false })
+type Cart = { readonly state: ReturnType<typeof cartState> }
+
+/** Whether each of these changes anything depends on the calls before it. */
+const edits = {
+  add: ({ state }: Cart, item: number) => state.items.push(item),
+  remove: ({ state }: Cart, item: number) =>
+    state.items.includes(item) && state.items.splice(state.items.indexOf(item), 1),
+  setQuantity: ({ state }: Cart, quantity: number) => (state.quantity = quantity),
+  count: ({ state }: Cart) => state.items.length,
+}
+
+export function cartType({ delay, record }: Omit<Services, 'effectsOf'>): ActorType {
+  return defineActor({
+    name: 'cart',
+    state: cartState,
+    methods: {
+      ...edits,
+      read: (ctx) => ctx.state,
+      place: (ctx, steps: number) => ctx.start('pay', { args: [steps] }),
+      cancel(ctx) {
+        ctx.state.isCancelled = true
+        ctx.cancelRun('pay')
+      },
+      async pay(ctx, steps: number) {
+        try {
+          for (let step = 0; step < steps; step++) await ctx.step('charge', () => delay(10 * beatMs))
+          record(ctx.id, 'paid')
+        } catch {
+          record(ctx.id, 'refunded')
+        }
+      },
+    },
+  })
+}
+
+/**
+ * One client makes synchronous calls during a run's steps, and awaits none before the next. The oracle makes them in that order on a plain
+ * object. The run is unfinished at each call, so a second start is refused, and a cancellation either reaches it or fails.
+ */
+export async function compareBurst(
+  seed: number,
+  { delay, effectsOf }: Omit<Services, 'record'>,
+  actors: ActorsWithRuns,
+): Promise<void> {
+  const actor = `seed ${seed}`
+  const random = new Random(seed)
+  const steps = 1 + random.below(3)
+  const call = (method: string, argument?: number): Promise<unknown> =>
+    actors.call('cart', actor, method, [argument ?? 0]).catch((error) => error.code)
+  await call('place', steps)
+  await delay((10 * random.below(steps) + 5) * beatMs)
+  const plain = { state: cartState() }
+  const calls = Array.from({ length: 2 + random.below(8) }, () => {
+    const method = random.pick(['add', 'remove', 'setQuantity', 'count', 'place'] as const)
+    const argument = random.below(2)
+    return [call(method, argument), method === 'place' ? 'actors.run_exists' : edits[method](plain, argument)]
+  })
+  const cancellation = await (random.below(2) === 0 ? call('cancel') : 'none')
+  for (const [result, expected] of calls) assert.deepEqual(await result, expected)
+  await delay(10 * (steps + 2) * beatMs)
+  plain.state.isCancelled = cancellation !== 'none' && cancellation !== 'actors.cancel_too_late'
+  assert.deepEqual(
+    [await call('read'), effectsOf(actor)],
+    [plain.state, [plain.state.isCancelled ? 'refunded' : 'paid']],
+  )
+}

@@ -68,7 +68,7 @@ export const actorErrors = defineErrors('actors', {
   },
   cancel_too_late: {
     retry: 'no',
-    text: '{method} of {actor} waited for run {run}, which ended before it could be cancelled; make the method synchronous, so that it does not wait',
+    text: '{method} of {actor} waited for run {run}, which ended before it could be cancelled; to cancel during a step, use a synchronous method that changes nothing else, and list it as shared if the run is exclusive or reentrant',
   },
   run_cancelled: { retry: 'no', text: 'run {run} of {actor} was cancelled; its finished steps remain' },
   run_exists: { retry: 'no', text: '{actor} has an unfinished run {run}; nothing was changed' },

@@ -16,6 +16,8 @@ export interface BegunEntry extends PromiseWithResolvers<unknown> {
   readonly stretch: number
   /** Whether the method knew of a cancellation when it began it. */
   readonly isLate: boolean
+  /** The same for the entries that a loop begins for its items, such as `mail ann` and `mail bob`. */
+  readonly task: string
 }
 
 export class BegunEntries {
@@ -26,6 +28,10 @@ export class BegunEntries {
   isCancelled = false
   /** Describes the entries and calls that the method began after that and that were refused, by their errors. */
   readonly refusals = new Map<unknown, string>()
+  /** The first of those that did not merely go on with the cancelled work. Even if the method catches it, its compensation is incomplete. */
+  skipped: string | undefined
+  /** The tasks that were begun before the cancellation, and whether each was repeated or cancelled. */
+  readonly #tasks = new Map<string, boolean>()
   readonly #open = new Map<number, BegunEntry>()
   /** The promises of the entries and calls that have failed, and those of the calls that wait for a child, by its signal. */
   readonly #failed: (readonly [WatchedPromise<unknown>, unknown])[] = []
@@ -58,9 +64,18 @@ export class BegunEntries {
     return [...this.#open.values()].flatMap(({ index, request }) => (request.isShielded ? index : []))
   }
 
-  onCancelled(error: unknown, refused: string | undefined): void {
+  onBegun(task: string): void {
+    if (!this.isCancelled) this.#tasks.set(task, this.#tasks.has(task))
+  }
+
+  /** `refused` describes an entry or call that is late. */
+  onCancelled(error: unknown, task: string, refused: string | undefined): void {
     this.isCancelled = true
-    if (refused !== undefined) this.refusals.set(error, refused)
+    if (refused === undefined) this.#tasks.set(task, true)
+    else {
+      this.refusals.set(error, refused)
+      if (!this.#tasks.get(task)) this.skipped ??= refused
+    }
   }
 
   /** The errors of the entries and calls whose promises the method has never used. */
@@ -88,7 +103,9 @@ export class BegunEntries {
       work,
       stretch,
       isLate: this.isCancelled,
+      task: `${request.kind} ${/^\p{L}*/u.exec(request.name)} ${work}`,
     }
+    this.onBegun(entry.task)
     this.#open.set(entry.index, entry)
     return entry
   }

@@ -121,7 +121,7 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
       throw actorErrors.bad_argument({ name: 'the method of a run', expected: 'one that is not shared' })
     }
     const text = encodeArguments(args)
-    this.#turn.changeRun({ kind: 'start', run, method, args: text, keepsFailed: !replace }, text)
+    this.#turn.changeRun({ kind: 'start', run, method, args: text, replace }, text)
   }
 
   notify(id: string, signal: string, value: unknown = true): void {

@@ -197,7 +197,9 @@ export class Journal {
   /** If the callee becomes a run, this run waits for the signal of its end, and then asks again for the stored reply. */
   async #call(given: OutgoingMessage, promiseOf: () => WatchedPromise<unknown>): Promise<unknown> {
     let { message, source }: IdentifiedCall = this.calls.identify(given)
-    const isLate = this.entries.isCancelled
+    const refused = this.entries.isCancelled ? calleeOf(message) : undefined
+    const task = `call ${message.target.type} ${message.method}`
+    this.entries.onBegun(task)
     for (;;) {
       const call = this.#addCall(message)
       if (call instanceof Error) return this.#abandon(call)
@@ -206,7 +208,7 @@ export class Journal {
         reply = await call.promise
       } catch (error) {
         this.entries.onFailed(promiseOf(), error)
-        if (this.#turn.isOwnCancellation(error)) this.entries.onCancelled(error, isLate ? calleeOf(message) : undefined)
+        if (this.#turn.isOwnCancellation(error)) this.entries.onCancelled(error, task, refused)
         throw this.#turn.rejections.own(error)
       }
       if (reply !== runMarker) {
@@ -219,7 +221,12 @@ export class Journal {
       this.entries.onChild(message.signal!, promiseOf())
       // The child may end before a plain call is stored as a run, which would lose the signal. So that run first asks again.
       const durationMs = this.#state === undefined ? 0 : undefined
-      await this.enter(() => ({ kind: 'signal', name: message.signal!, durationMs }))
+      try {
+        await this.enter(() => ({ kind: 'signal', name: message.signal!, durationMs }))
+      } catch (error) {
+        if (this.#turn.isOwnCancellation(error)) this.entries.onCancelled(error, task, refused)
+        throw error
+      }
     }
   }
 
@@ -394,7 +401,7 @@ export class Journal {
     if (this.#replay === undefined) this.#turn.recording.add({ kind: 'outcome', index })
     const reject = (error: unknown): void => {
       if (this.#turn.isOwnCancellation(error))
-        this.entries.onCancelled(error, entry.isLate ? describe(entry.request) : undefined)
+        this.entries.onCancelled(error, entry.task, entry.isLate ? describe(entry.request) : undefined)
       this.entries.onFailed(entry.promise, error)
       entry.reject(this.#turn.rejections.own(error))
     }

@@ -6,11 +6,42 @@
 import { actorErrors } from '../api/errors.ts'
 import type { Effects, TurnResult } from '../code.ts'
 import { asTerminal } from '../failure.ts'
+import { isPart, isPlain } from './parts.ts'
 import type { RunnerTurn } from './turn.ts'
 
-/** After a trial with `signals`, the method runs before the holder's next step. */
-export function readOnly(turn: RunnerTurn, what: string, signals = false): Error {
-  return asTerminal(actorErrors.read_only({ ...turn.details, what, ...(signals && { signals }) }))
+/** The runs that a discarded trial has signalled or cancelled, and the others that it has started. NUL separates their ids. */
+export interface TriedRuns {
+  readonly signalled?: string
+  readonly started?: string
+}
+
+export function readOnly(turn: RunnerTurn, what: string, tried?: TriedRuns): Error {
+  return asTerminal(actorErrors.read_only({ ...turn.details, what, ...tried }))
+}
+
+/** Replaces the turn's state with a view of it. The returned function tells whether anything was assigned since, even an equal value. */
+export function watchAssignments(turn: RunnerTurn): () => boolean {
+  const views = new Map<object, object>()
+  let isAssigned = false
+  const handler: ProxyHandler<object> = {
+    get: (part, name) => viewOf(Reflect.get(part, name)),
+    set(part, name, value) {
+      isAssigned = true
+      return Reflect.set(part, name, value)
+    },
+    deleteProperty(part, name) {
+      isAssigned = true
+      return Reflect.deleteProperty(part, name)
+    },
+  }
+  function viewOf(value: unknown): unknown {
+    if (isAssigned || !isPart(value) || !isPlain(value)) return views.get(value as object) ?? value
+    if (!views.has(value)) views.set(value, new Proxy(value, handler))
+    return views.get(value)
+  }
+  const view = viewOf(turn.state)
+  turn.state = view
+  return () => isAssigned || turn.state !== view
 }
 
 /** Throws `actors.read_only` or `actors.conflict`. A new or migrated state is left for another method to store. */
@@ -22,17 +53,27 @@ export function sharedResult(
 ): TurnResult {
   const { trial } = turn.start
   const what = forbiddenChangeOf(turn, effects)
-  const signals = effects?.runs.some(({ kind }) => kind !== 'start') === true
+  const runs = effects?.runs ?? []
+  const signalled = runs.flatMap(({ kind, run }) => (kind === 'start' ? [] : run))
   // Such a method may have done outside work, which a second run would repeat.
-  if (what !== undefined && trial === 'call' && isAsynchronous) {
+  if (what !== undefined && (trial === 'call' || trial === 'read') && isAsynchronous) {
     const error = actorErrors.conflict(turn.details)
     error.message = `${turn.label} returned a promise and made changes while a run held the actor; declare it async, so that it waits for its turn`
     throw error
   }
-  if (what !== undefined) throw readOnly(turn, what, signals && !isAsynchronous)
-  // In its turn, the method may find something to do.
-  if (trial === 'signal' && !signals && !isAsynchronous) throw readOnly(turn, 'pass without a signal')
+  if (what !== undefined) {
+    const started = runs.flatMap(({ run }) => (signalled.includes(run) ? [] : run))
+    const tried = { signalled: signalled.join('\0'), started: started.join('\0') }
+    throw readOnly(turn, what, trial && !isAsynchronous ? tried : undefined)
+  }
+  if (signalled.length === 0 && needsTurn(turn, result, isAsynchronous)) throw readOnly(turn, 'pass without a signal')
   return { result, effects, deletesActor: false }
+}
+
+/** A trial that has done nothing may find something to do in its turn, such as removing what an earlier call is waiting to add. */
+function needsTurn({ start: { trial }, hasAssigned }: RunnerTurn, result: string, isAsynchronous: boolean): boolean {
+  if (trial === 'read') return result === '' || hasAssigned!()
+  return trial === 'ordered' || (trial === 'signal' && !isAsynchronous)
 }
 
 function forbiddenChangeOf(turn: RunnerTurn, effects: Effects | undefined): string | undefined {

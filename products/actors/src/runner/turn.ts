@@ -43,7 +43,7 @@ import { nameOfRead } from './read-names.ts'
 import { Recording } from './recording.ts'
 import { Rejections } from './rejections.ts'
 import type { RunningStep, Work } from './running-steps.ts'
-import { readOnly, sharedResult } from './shared.ts'
+import { readOnly, sharedResult, watchAssignments } from './shared.ts'
 
 export class RunnerTurn implements KeySource {
   readonly instance: LocalInstance
@@ -52,6 +52,8 @@ export class RunnerTurn implements KeySource {
   deletesActor = false
   /** Whether the method has used `TurnStart.draws`. */
   hasDrawn = false
+  /** Present in a trial that must be a read. */
+  hasAssigned: (() => boolean) | undefined
   /** Whether a trial has reached something for which it needs its turn. */
   #needsTurn = false
   readonly #context: Context
@@ -187,6 +189,7 @@ export class RunnerTurn implements KeySource {
         : type.argumentsFor(method, this.start.args)
       if (access !== undefined && type.definition.authorize !== undefined)
         authorizeTurn(this, this.#context, access, values)
+      if (this.start.trial === 'read') this.hasAssigned = watchAssignments(this)
       const hasSchemas = first === undefined && type.definition.inputs?.[method] !== undefined
       // An async method may change its arguments before it returns. Any other is rarely a run, and should not pay for one.
       if (hasSchemas && isAsyncFunction(code)) this.#recordArguments(values)
@@ -412,6 +415,9 @@ export class RunnerTurn implements KeySource {
   }
 
   #finish(value: unknown, cancellation?: unknown): TurnResult {
+    const entry = this.#journal?.entries.skipped
+    if (entry !== undefined)
+      throw actorErrors.compensation_refused({ actor: this.details.actor, run: this.start.run!.id, entry })
     this.#journal?.entries.assertComplete()
     const result = this.start.isHook ? '' : encodeValue(value, 'the result')
     const dropped = this.#journal && this.#describeDropped(this.#journal)

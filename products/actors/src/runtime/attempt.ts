@@ -13,6 +13,7 @@
  */
 
 import { hasCode, OrbitError } from '@orbitkv/base'
+import { inMicrotask } from '@orbitkv/runtime'
 import { attempts } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
@@ -20,8 +21,10 @@ import { type Instance, TurnLost, type TurnResult, type TurnStart } from '../cod
 import { digest } from '../digest.ts'
 import type { HookName } from '../hosted-type.ts'
 import { type Outcome, resultOf } from '../protocol.ts'
+import type { TriedRuns } from '../runner/shared.ts'
 import { Batch } from '../storage/batch.ts'
 import type { Activation } from './activation.ts'
+import { earlierCalls, hasSameCaller, recordPassing } from './earlier-calls.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
 import type { Place } from './exclusive-queue.ts'
 import type { AttemptMark, Job } from './job.ts'
@@ -55,8 +58,17 @@ export class Attempt {
   trial: TurnStart['trial']
   /** Whether that trial has shown that it may pass a holder. */
   mayPass = false
-  /** The ids of the runs that have kept it out. */
-  awaitedRuns: Set<string> | undefined
+  wasTried = false
+  /** Whether an earlier call was waiting when its trial began. */
+  isBehind = false
+  /** Present until its trial has passed or been discarded, and resolves then. */
+  verdict: Promise<void> | undefined
+  /** Whether the code that made this call in the shard's process has yet to await anything. */
+  isInBurst = false
+  /** The identities of its caller's later calls that have ended before it. */
+  passedBy: Set<string> | undefined
+  /** The ids of the runs that have ended while this call waited. */
+  missedRuns: Set<string> | undefined
   /** Whether it has had to wait for a method that may be waiting for a signal. */
   isStalled = false
   /** Whether a duplicate of the job arrived meanwhile or is likely to, or its turn was restarted. */
@@ -150,7 +162,12 @@ export class Attempt {
   start(): string | Promise<string> {
     const steps = this.#steps()
     const step = steps.next()
-    return step.done ? step.value : this.#drive(steps, step)
+    if (step.done) return step.value
+    if (!this.hasStarted && !this.job.mark && !this.#environment.registry.isIsolated) {
+      this.isInBurst = true
+      inMicrotask(() => (this.isInBurst = false))
+    }
+    return this.#drive(steps, step)
   }
 
   /** Fails the job. If its method is still running, the method's result is discarded. */
@@ -281,6 +298,7 @@ export class Attempt {
       return yield* this.#fail(error)
     } finally {
       this.releasePermit()
+      if (job.predecessor !== undefined && (this.isShared || this.wasTried)) recordPassing(this)
       activation.hold?.leave(this)
       this.place?.queue.leave(this.place, isPostponed && !this.hasStarted)
       mailbox.leave(this)
@@ -303,7 +321,7 @@ export class Attempt {
     if (isNew && !job.run && this.#environment.registry.find(address.type)?.isSynchronous(job.method)) {
       // Outside its steps, a run may have told others of changes that it has yet to commit, so a read waits for that commit.
       const isEarly = !job.mark && !job.overtakes && mailbox.holder?.turn?.stored?.steps.size === 0
-      const result = yield* this.#runTrial(job.mark || job.overtakes || isEarly ? 'signal' : 'call')
+      const result = yield* this.#runTrial(isEarly)
       if (result !== undefined) return result
       if (isEarly && !this.mayPass) {
         hold!.leave(this)
@@ -325,27 +343,48 @@ export class Attempt {
   }
 
   /** Returns undefined if the trial is discarded. See runner/shared.ts. */
-  *#runTrial(trial: TurnStart['trial']): Steps<string | undefined> {
-    this.trial = trial
+  *#runTrial(isEarly: boolean): Steps<string | undefined> {
+    const { activation, job } = this
+    const isCall = !job.mark && !job.overtakes
+    const verdict = Promise.withResolvers<void>()
+    this.verdict = verdict.promise
     try {
+      const own = (): Attempt | undefined => earlierCalls(this).find((earlier) => hasSameCaller(this, earlier))
+      // If that call turns out to be a read, this one need not wait for the holder.
+      const pending = isCall ? own()?.verdict : undefined
+      if (pending !== undefined) {
+        activation.mailbox.leave(this)
+        yield pending
+      }
+      const isOrdered = isCall && own() !== undefined
+      this.isBehind = isOrdered || job.overtakes || earlierCalls(this).some(({ verdict }) => verdict === undefined)
+      this.trial = isOrdered ? 'ordered' : !isCall || isEarly ? 'signal' : this.isBehind ? 'read' : 'call'
+      this.wasTried = true
       const result = yield* this.#runShared()
       if (result !== undefined) return result
       yield* this.#admit()
       return yield* this.#run()
     } catch (error) {
       if (!this.#discards(error)) throw error
-      this.mayPass = Object(error).details.signals === true
+      const { signalled, started }: TriedRuns = Object(error).details
+      const { hold } = activation
+      // In its turn the run would have ended, so the second click of two would start it again.
+      if (isCall && started) hold!.assertStartable(started.split('\0'))
+      if (signalled) this.mayPass = !this.isBehind || signalled.split('\0').some((run) => hold?.has(run) !== false)
       this.hasStarted = false
       return undefined
     } finally {
-      this.trial = undefined
+      this.trial = this.verdict = undefined
+      verdict.resolve()
     }
   }
 
-  /** The failure of a trial that had to signal does not count either, since the method may succeed in its turn. */
+  /** A failure may not count either, since the method may succeed in its turn, after the calls that are waiting. */
   #discards(error: unknown): boolean {
     if (!this.trial || this.isAborted || !this.hasStarted) return false
-    return hasCode(error, 'actors.read_only') || (isFailure(error) && this.trial === 'signal')
+    if (hasCode(error, 'actors.read_only')) return true
+    if (this.trial === 'read') return hasCode(error, 'actors.method_failed') || hasCode(error, 'actors.no_such_run')
+    return this.trial !== 'call' && isFailure(error)
   }
 
   /** Ends with the lock, once no other exclusive method holds the actor. Returns whether other jobs may have run meanwhile. */

@@ -12,6 +12,7 @@
  */
 
 import { actorErrors } from '../api/errors.ts'
+import type { TurnResult } from '../code.ts'
 import { childSignal } from '../journal-types.ts'
 import { openOf, stepKey } from '../storage/journal.ts'
 import type { Run, Step } from '../storage/records.ts'
@@ -19,6 +20,8 @@ import type { Activation } from './activation.ts'
 import type { Attempt } from './attempt.ts'
 import { isExclusiveRun, tokenOf } from './exclusive-queue.ts'
 import { assertRoom } from './job-checks.ts'
+import { phaseOf } from './run-states.ts'
+import type { ShardTurn } from './turn.ts'
 
 interface HeldRun {
   readonly id: string
@@ -67,6 +70,7 @@ export class Hold {
       this.#working.delete(old)
       this.#byMethod.get(old.header.method)!.delete(old)
     }
+    if (old !== undefined && header === undefined && phaseOf(old.header) === 'active') this.#onEnded(id)
     if (run !== undefined) {
       const { method } = run.header
       this.#runs.set(id, run)
@@ -121,10 +125,44 @@ export class Hold {
     return this.waiters.flatMap((attempt) => (this.holderBefore(attempt) === holder ? callersOf(attempt) : []))
   }
 
-  /** Throws if a call cancels a run whose end it has had to wait for, since its caller would believe that it had stopped the run. */
-  assertCancels({ job, awaitedRuns }: Attempt, run: string): void {
-    if (job.mark !== undefined || !awaitedRuns?.has(run) || this.#runs.has(run)) return
-    throw actorErrors.cancel_too_late({ actor: this.#activation.label, method: job.method, run })
+  /** Whether the run is unfinished, and has not failed. */
+  has(id: string): boolean {
+    return this.#runs.has(id)
+  }
+
+  /** Throws `actors.run_exists` if one of these runs is unfinished, unless it has been cancelled. */
+  assertStartable(ids: readonly string[]): void {
+    const run = ids.find((id) => this.has(id) && phaseOf(this.#runs.get(id)!.header) === 'active')
+    if (run !== undefined) throw actorErrors.run_exists({ actor: this.#activation.label, run })
+  }
+
+  /**
+   * Throws if a job's changes to runs would mean something else than at its arrival:
+   * - A trial cancels a run that an earlier call may be waiting to start.
+   * - A call cancels a run that has ended while it waited. Its caller would believe that it had stopped the run.
+   * - A call starts such a run again, as the second click of two does. No trial, `ctx.runs` or change shows that it has new work.
+   */
+  assertTimely(attempt: Attempt, turn: ShardTurn, { state, effects }: TurnResult): void {
+    const { job, trial, isBehind, missedRuns, wasTried } = attempt
+    const details = { actor: this.#activation.label, method: job.method }
+    const isBlind = !wasTried && !turn.hasListedRuns && state === undefined && effects!.keys.length === 0
+    for (const { kind, run } of effects!.runs) {
+      if (this.has(run)) continue
+      if (missedRuns?.has(run)) {
+        if (kind === 'cancel') throw actorErrors.cancel_too_late({ ...details, run })
+        if (kind === 'start' && isBlind) throw actorErrors.run_exists({ actor: details.actor, run })
+      }
+      if (trial && isBehind && kind === 'cancel') throw actorErrors.read_only({ ...details, what: 'pass' })
+    }
+  }
+
+  /** A call may also have waited for the lock, or for an exclusive method. */
+  #onEnded(id: string): void {
+    for (const attempt of this.#activation.attempts) {
+      if (attempt.job.mark !== undefined || (attempt.hasStarted && !attempt.trial)) continue
+      attempt.missedRuns ??= new Set()
+      attempt.missedRuns.add(id)
+    }
   }
 
   get #next(): Waiter | undefined {
@@ -134,10 +172,7 @@ export class Hold {
   #review(): void {
     for (const { attempt, wake } of this.#waiters) {
       const run = wake && this.#blockerOf(attempt)
-      if (run === undefined) continue
-      attempt.awaitedRuns ??= new Set()
-      attempt.awaitedRuns.add(run.id)
-      if (run.state === 'asleep' || run.awaitsSignal) attempt.stall()
+      if (run?.state === 'asleep' || run?.awaitsSignal) attempt.stall()
     }
     this.#wake(this.#next)
   }

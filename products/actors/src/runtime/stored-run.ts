@@ -563,7 +563,7 @@ export function changeRuns(
     if (change.run === stopped) continue
     const run = StoredRun.find(environment, batch, address, change.run)
     if (change.kind === 'start') {
-      if (change.keepsFailed && run?.header.failure)
+      if (!change.replace && run?.header.failure)
         throw actorErrors.run_failed({ actor: labelOf(address), run: change.run })
       const header = { method: change.method, version: type.version, isStarted: true as const, holders: [] }
       const created = StoredRun.create(environment, batch, address, change.run, header, change.args)

@@ -73,6 +73,7 @@ export class ShardTurn implements TurnHost {
   isStored = false
   hasCalled = false
   hasListedConnections = false
+  hasListedRuns = false
   /** How many of its nested calls have ended. */
   replyCount = 0
   wasSuspended = false
@@ -275,6 +276,7 @@ export class ShardTurn implements TurnHost {
 
   runs(): RunSummary[] {
     this.#enter()
+    this.hasListedRuns = true
     const runs = describeRuns(this.#records, this.#activation.address, actorLimits.runsMax, 1)
     return runs.map(({ steps: _, ...summary }) => summary)
   }

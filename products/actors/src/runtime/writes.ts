@@ -44,8 +44,7 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: ShardTurn | undef
   const recorded = (turn?.wasSuspended || turn?.isShared) && !guard?.isOwnWork ? guard?.find() : undefined
   if (recorded !== undefined) return resultOf(recorded)
   const isRead = state === undefined && effects === undefined && !deletesActor && !turn?.hasCalled
-  for (const { kind, run } of effects?.runs ?? [])
-    if (kind === 'cancel') attempt.activation.hold?.assertCancels(attempt, run)
+  if (effects?.runs.length) attempt.activation.hold?.assertTimely(attempt, turn!, outcome)
   const batch = batchOf(environment, job)
   const run = job.run && StoredRun.find(environment, batch, attempt.activation.address, job.run.id)
   if (run !== undefined && isCancelledWithoutEntry(run.header)) throw run.cancellation
@@ -81,6 +80,7 @@ export function writeCheckpoint(
   const { guard } = job
   const recorded = guard?.isOwnWork && job.run === undefined ? undefined : guard?.find()
   if (recorded !== undefined) return new Parked(resultOf(recorded))
+  if (checkpoint.changes.effects?.runs.length) activation.hold?.assertTimely(attempt, turn, checkpoint.changes)
   const batch = batchOf(environment, job)
   let run: StoredRun
   if (job.run !== undefined) run = StoredRun.find(environment, batch, address, runId)!
