@@ -98,7 +98,10 @@ export const cliErrors = defineErrors('cli', {
     retry: 'no',
     text: '{path} has recorded how much history to keep, and a conversion would drop all of it; to accept that, add --drop-history',
   },
-  bad_store_id: { retry: 'no', text: '{given} is not the id of a store, which has 32 hexadecimal digits' },
+  bad_store_id: {
+    retry: 'no',
+    text: '{given} is not the id of a store, which has 32 hexadecimal digits; copy the id from the error that refused the backup',
+  },
   bad_moment: {
     retry: 'no',
     text: '--at {given} is neither a revision nor a time; give a number, or a time with a time zone such as 2026-11-21T12:00:00Z',
