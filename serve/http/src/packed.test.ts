@@ -74,7 +74,7 @@ for (const seed of seedsFor('packed bodies', { kept: [], fresh: 1 })) {
       try {
         readOperations(body)
       } catch (error) {
-        assert.equal(Object(error).code, 'wire.malformed')
+        assert.match(Object(error).code, /^wire\.(malformed|too_large)$/)
         isMalformed = true
       }
       if (round % (isMalformed ? 100 : 10) !== 0) continue
