@@ -71,6 +71,38 @@ for (const place of placeNames) {
     }
   })
 
+  test(`${place}: a path goes through arrays, a final sigma is a sigma, and a long bound is refused`, async (t) => {
+    const { db } = await openDatabases(t, place)
+    const byName = { fields: ['org', 'people.name'], multiEntry: true, ignoreCase: true } as const
+    const teams = db.keyspace<unknown>('teams', { indexes: { byName } })
+    await teams.put('a', { org: 'acme', people: [{ name: 'ΚΩΣΤΑΣ' }, {}, { name: ['ann', 'bob'] }] })
+    const index = teams.index('byName')
+    await index.ready()
+    assert.equal(await index.count(), 3)
+    assert.equal(await index.count({ prefix: ['acme'], gte: ['ΚΩΣ'], lt: ['ΚΩΣ\u{10ffff}'] }), 1)
+    await assert.rejects(index.count({ prefix: ['acme'], lt: ['acme', 'b'] }), { code: 'store.bad_range' })
+    const single = db.keyspace<unknown>('single', { indexes: { byName: { fields: ['people.name'] } } })
+    await assert.rejects(single.put('a', { people: [{ name: 'ann' }] }), {
+      code: 'store.index_failed',
+      message: /multiEntry/,
+    })
+  })
+
+  test(`${place}: a second handle never changes what the look-ups of the first return`, async (t) => {
+    const { db } = await openDatabases(t, place)
+    const indexOf = (field: 'age' | 'email') =>
+      db.keyspace<User>('users', { indexes: { i: { fields: [field] } } }).index('i')
+    await db.keyspace<User>('users').put('a', { age: 1, email: 2 })
+    const first = indexOf('age')
+    await indexOf('age').ready()
+    assert.equal((await first.get(1))?.key, 'a')
+    const second = indexOf('email')
+    await second.ready()
+    assert.equal((await second.get(2))?.key, 'a')
+    if (place === 'Embedded') assert.equal((await first.get(1))?.key, 'a')
+    else await assert.rejects(first.get(1), { code: 'store.bad_argument', message: /latest handle/ })
+  })
+
   test(`${place}: an old instance writes and reads while the store builds a changed index`, async (t) => {
     const { db, other } = await openDatabases(t, place)
     const old = other.keyspace<User>('users', { indexes: { byAge } })

@@ -21,7 +21,7 @@ const withDefaults = {
         .optional(),
       items: z.array(z.object({ count: z.number().default(1) })).optional(),
     })
-    .transform((issue) => issue),
+    .refine(() => true),
   valibot: v.object({
     title: v.pipe(
       v.string(),
@@ -38,7 +38,7 @@ const withDefaults = {
     labels: type('string[]').default(() => []),
     'place?': type({ country: "string = 'nl'" }).or('null'),
     'items?': type({ count: 'number = 1' }).array(),
-  }).pipe((issue) => issue),
+  }),
 }
 
 for (const place of placeNames) {
@@ -127,6 +127,101 @@ for (const place of placeNames) {
     const prices = db.keyspace('prices', { schema: schema.shape.cents })
     assert.equal(await prices.increment('a'), 100)
     await assert.rejects(prices.increment('a'), { code: 'store.transformed_twice' })
+  })
+
+  test(`${place}: a merge keeps unknown fields in arrays, Maps and Sets, and checks new items`, async (t) => {
+    const { db, other } = await openDatabases(t, place)
+    const item = z.object({ text: z.string().trim(), by: z.string().toLowerCase().optional() })
+    const schema = z.object({
+      list: z.array(item),
+      map: z.map(z.string(), item),
+      set: z.set(item),
+      grid: z.array(z.array(item)),
+      sorted: z.array(item).transform((all) => all.toSorted((x, y) => x.text.localeCompare(y.text))),
+    })
+    const [a, b, c] = [
+      { text: 'a', likes: 1 },
+      { text: 'b', by: 'Ada', likes: 2 },
+      { text: 'c', likes: 3 },
+    ]
+    const added = { text: 'b ', isAdmin: true }
+    const stored = { list: [a, b, c], map: new Map([['a', a]]), set: new Set([a]), grid: [[a]], sorted: [a, c] }
+    await other.keyspace('posts').put('p', stored)
+    await db.keyspace('posts', { schema }).merge('p', (post) => {
+      const { list, map, set, grid, sorted } = post!
+      list.shift()
+      list[1].text = 'edited '
+      for (const items of [list, sorted]) items.push(added)
+      map.set('b', added)
+      set.add(added)
+      grid.push([])
+      return post
+    })
+    const checked = { text: 'b' }
+    assert.deepEqual(await other.keyspace('posts').get('p'), {
+      list: [b, { text: 'edited', likes: 3 }, checked],
+      map: new Map(Object.entries({ a, b: checked })),
+      set: new Set([a, checked]),
+      grid: [[a], []],
+      sorted: [a, checked, c],
+    })
+  })
+
+  test(`${place}: a transformed object and a coercion give no defaults, and a discarded change is refused`, async (t) => {
+    const { db, other } = await openDatabases(t, place)
+    const inCents = ({ euros }: { euros: number }) => ({ cents: euros * 100 })
+    const schemas = {
+      zod: z.object({ euros: z.number().default(0) }).transform(inCents),
+      valibot: v.pipe(v.object({ euros: v.optional(v.number(), 0) }), v.transform(inCents)),
+      arktype: type({ euros: 'number = 0' }).pipe(inCents),
+    }
+    for (const [name, schema] of Object.entries(schemas)) {
+      const prices = db.keyspace<object>(name, { schema: schema as never })
+      await prices.put('a', { euros: 5 })
+      await assert.rejects(
+        prices.merge('a', (price) => ({ ...price, cents: 600 })),
+        { code: 'store.invalid_value', message: /cents/ },
+      )
+      assert.deepEqual(await prices.get('a'), { cents: 500 }, name)
+    }
+    await other.keyspace('forms').put('a', {})
+    const schema = z.object({
+      text: z.coerce.string(),
+      flag: z.coerce.boolean().nullable(),
+      size: z.coerce.number().default(1),
+    })
+    assert.deepEqual(await db.keyspace('forms', { schema }).get('a'), { size: 1 })
+  })
+
+  test(`${place}: an index of fields depends only on the defaults of its fields`, async (t) => {
+    const { db, other } = await openDatabases(t, place)
+    await other.keyspace('plans').put('a', { people: [{}] })
+    const meta = z.object({
+      quota: z.number().default(2 ** 30),
+      due: z.string().default('2999-12-31'),
+      day: z.string().default(() => new Date().toDateString()),
+      seconds: z.number().default(() => Math.floor(Date.now() / 1000)),
+    })
+    const people = z.array(z.object({ name: z.string().default('ann') }))
+    const indexes = {
+      quota: { fields: ['meta.quota'] },
+      due: { fields: ['meta.due'] },
+      day: { fields: ['meta.day'] },
+      seconds: { fields: ['meta.seconds'] },
+      name: { fields: ['people.name'], multiEntry: true },
+    } as const
+    const plans = db.keyspace<unknown>('plans', { schema: z.object({ meta: meta.prefault({}), people }), indexes })
+    const counts = []
+    for (const name of Object.keys(indexes)) {
+      await plans.index(name).ready()
+      counts.push(await plans.index(name).count())
+    }
+    assert.deepEqual(counts, [1, 1, 0, 0, 1])
+    // An index that was built anew could not be read at the earlier snapshot.
+    const snapshot = await other.snapshot()
+    const schema = z.object({ meta: meta.extend({ isPinned: z.boolean().default(false) }).prefault({}), people })
+    const later = other.keyspace<unknown>('plans', { schema, indexes }).at(snapshot)
+    assert.equal((await later.index('quota').get(2 ** 30))?.key, 'a')
   })
 
   test(`${place}: migrate rewrites every record beside another writer, and can be stopped and run again`, async (t) => {

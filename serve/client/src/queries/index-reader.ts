@@ -46,7 +46,7 @@ export class IndexReader<Key, Value> {
   constructor(reader: TypedReader<Key, Value>, name: string) {
     this.#reader = reader
     this.#indexes = indexesOf(reader.declaration)
-    this.#index = this.#indexes.named(name)
+    this.#index = this.#indexes.seenBy(reader.codecs as never, name)
   }
 
   async ready(options: ReadyOptions = {}): Promise<void> {

@@ -16,7 +16,7 @@ import {
   labelOf,
   sampledRecords,
 } from '@orbitkv/store/typed-queries'
-import { argumentErrors, type ReadyOptions } from '@orbitkv/store/typed-rules'
+import { argumentErrors, type KeyspaceDefinition, type ReadyOptions } from '@orbitkv/store/typed-rules'
 import type { PackedIndexing } from '@orbitkv/wire'
 import type { Declaration } from '../declaration.ts'
 import { toBase64, toLatin1 } from '../encoding.ts'
@@ -75,6 +75,8 @@ export class RemoteIndexes {
   /** The names of the entries of those indexes that counts have found to match their records. */
   readonly #matched = new Set<string>()
   readonly #byName = new Map<string, [definition: object, index: DeclaredIndex]>()
+  /** For each earlier handle, the ids of the indexes that it has been found to declare alike. */
+  readonly #agreed = new WeakMap<object, Set<string>>()
   /** The running builds, by index name and version. */
   readonly #builds = new Map<string, Promise<void>>()
   /** The ids of the indexes that this client has found on the server. It does not bring one back that is then dropped. */
@@ -112,6 +114,21 @@ export class RemoteIndexes {
       definition.indexes![name] as never,
     )
     this.#byName.set(name, [definition, index])
+    return index
+  }
+
+  /** A client uses the last definition of a name, so it refuses a handle that has declared other fields or defaults. */
+  seenBy(handle: KeyspaceDefinition<unknown, unknown, string>, name: string): DeclaredIndex {
+    const index = this.named(name)
+    const own = handle.indexes?.[name]
+    if (own === undefined || handle === this.declaration.indexes.get(name) || this.#agreed.get(handle)?.has(index.id))
+      return index
+    const keyspace = this.declaration.keyspace.name
+    if (new DeclaredIndex(keyspace, handle, name, own as never).identity.name !== index.identity.name) {
+      const expected = 'the same in all handles of a client (use the latest handle)'
+      throw argumentErrors.bad_argument({ name: `the index ${name} of ${keyspace}`, expected, found: 'another' })
+    }
+    this.#agreed.set(handle, (this.#agreed.get(handle) ?? new Set<string>()).add(index.id))
     return index
   }
 

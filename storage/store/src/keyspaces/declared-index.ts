@@ -9,6 +9,7 @@
 import { hasCode, isDate, messageOf } from '@orbitkv/base'
 import { toLatin1 } from '@orbitkv/bytes/portable'
 import { encodeTuple, type TupleElement, tuplesEnd } from '@orbitkv/codecs'
+import { argumentErrors } from '../argument-errors.ts'
 import { indexErrors } from '../index-errors.ts'
 import { checkOptions, optionNames } from '../options.ts'
 import type { IndexDefinition, IndexKey, IndexKeyRange, KeyspaceDefinition, KeyspaceIndex } from './database-types.ts'
@@ -73,7 +74,7 @@ export class DeclaredIndex {
         ...identity,
         fields: [...fields],
         ignoreCase: ignoreCase === true,
-        defaults: defaults ?? defaultsOf(fields, members),
+        defaults: defaults ?? defaultsOf({ fields, multiEntry }, members),
       }
       const hash = hashOf(JSON.stringify([stored.fields, stored.defaults, stored.unique, !multiEntry, !ignoreCase]))
       this.identity = { ...stored, name: `${name}#${hash.toString(36)}`, label: name }
@@ -157,6 +158,11 @@ export class DeclaredIndex {
         ? undefined
         : (this.#given([start, options[name] as unknown].flat() as IndexKey) as IndexKey[]),
     )
+    const { fields } = this.identity
+    if (fields && [gt, gte, lt, lte].some((bound) => bound && bound.length > fields.length)) {
+      const problem = `a bound continues the prefix, and together they have more elements than ${shown(fields)}`
+      throw argumentErrors.bad_range({ problem })
+    }
     const whole = this.#given(start as IndexKey) as IndexKey[]
     const lower = gt
       ? tuplesEnd(encodeIndexKey(gt))

@@ -26,18 +26,20 @@ export function membersOf(given: unknown): readonly Member[] {
   const members: Member[] = []
   membersBySchema.set(schema, members)
   const { def = schema._def, branches } = schema
-  const wrapped = def?.innerType ?? def?.in ?? def?.schema ?? schema.wrapped
+  // The defaults of a transformation's input say nothing about the stored output. Zod 4 hides that input in `def.in`.
+  if (def?.effect?.type === 'transform' || schema.pipe?.some?.(({ type }: Action) => type.endsWith('transform')))
+    return members
+  const wrapped = def?.innerType ?? def?.schema ?? schema.wrapped
   if (wrapped) members.push(...membersOf(wrapped))
   const [structure, other] =
-    branches?.flatMap(
-      (branch: Structured) => (branch.morphs ? (branch.inner?.in ?? branch.morphs[0]) : branch).structure ?? [],
-    ) ?? []
+    branches?.flatMap((branch: Structured) => (branch.morphs ? {} : (branch.structure ?? []))) ?? []
   const props: Prop[] =
     (!other && structure?.props) ||
     Object.entries(schema.shape ?? schema.entries ?? {}).map(([key, value]) => ({ key, value }) as Prop)
   for (const { key, value, default: input } of props) {
     const make = (): unknown => outputOf(value, typeof input === 'function' ? input() : input)
-    if (make() !== undefined) members.push({ name: key, make })
+    const made = make()
+    if (made !== undefined && made !== 'undefined' && !isCoerced(value)) members.push({ name: key, make })
   }
   // A schema that contains itself finds the defaults above.
   for (const { key, value } of [
@@ -59,9 +61,19 @@ interface Prop {
 
 interface Structured {
   readonly structure?: object
-  /** A type with a conversion has its input in one of these, depending on the version. */
-  readonly morphs?: readonly Structured[]
-  readonly inner?: { readonly in?: Structured }
+  readonly morphs?: unknown
+}
+
+/** A step of a pipe of Valibot. */
+interface Action {
+  readonly type: string
+}
+
+/** Whether a schema of Zod would convert a missing value, as to `false`, instead of replacing it. */
+function isCoerced(schema: unknown): boolean {
+  const { def = Object(schema)._def } = Object(schema)
+  if (!def || 'defaultValue' in def || 'catchValue' in def) return false
+  return def.coerce || isCoerced(def.innerType ?? def.in ?? def.schema)
 }
 
 function outputOf(schema: StandardSchema<unknown>, input: unknown): unknown {

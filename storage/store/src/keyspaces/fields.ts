@@ -7,8 +7,8 @@
 
 import { argumentErrors } from '../argument-errors.ts'
 import type { IndexKey } from './database-types.ts'
-import type { Member } from './defaults.ts'
-import { defaultFrom, defaultTextOf } from './indexed-defaults.ts'
+import { type Member, withDefaults } from './defaults.ts'
+import { constantTextOf, defaultFrom } from './indexed-defaults.ts'
 import { entriesPerRecordMax, fieldsMax } from './limits.ts'
 import { shown } from './schema.ts'
 
@@ -17,7 +17,7 @@ export interface Fields {
   readonly fields: readonly string[]
   readonly multiEntry?: boolean | undefined
   readonly ignoreCase?: boolean | undefined
-  /** For each step of each path, the default of a missing member in the form of `structured`, or null. */
+  /** For each step of each path, the field's value if that member is missing, in the form of `structured`, or null. */
   readonly defaults?: readonly (readonly (string | null)[])[] | undefined
 }
 
@@ -29,15 +29,48 @@ export function checkFields(name: string, fields: readonly string[], valueCodec:
     throw argumentErrors.bad_argument({ name, expected: 'fields of structured or json values', found: valueCodec })
 }
 
-export function defaultsOf(fields: readonly string[], members: readonly Member[]): NonNullable<Fields['defaults']> {
+export function defaultsOf(
+  { fields, multiEntry }: Fields,
+  members: readonly Member[],
+): NonNullable<Fields['defaults']> {
   return fields.map((path) => {
-    let level = members
-    return path.split('.').map((step) => {
-      const named = level.filter(({ name }) => name === step)
-      level = named.flatMap(({ inner }) => inner ?? [])
-      return defaultTextOf(named.find(({ make }) => make))
+    let next = members
+    return path.split('.').map((step, depth, steps) => {
+      const named = throughArrays(next).filter(({ name }) => name === step)
+      next = named.flatMap(({ inner }) => inner ?? [])
+      return constantTextOf(() => valueAt(withDefaults({}, named), { steps, fallbacks: [], multiEntry }, depth))
     })
   })
+}
+
+function throughArrays(members: readonly Member[]): Member[] {
+  return members.flatMap((member) => (member.name === undefined ? throughArrays(member.inner!) : member))
+}
+
+interface Path {
+  readonly steps: readonly string[]
+  readonly fallbacks: readonly unknown[]
+  readonly multiEntry: boolean | undefined
+}
+
+/** Follows a path from one of its steps. Through an array or a Set, it returns a list of what it finds in the items. */
+function valueAt(value: unknown, path: Path, depth: number): unknown {
+  const step = path.steps[depth]
+  if (step === undefined) return value
+  if (typeof value !== 'object' || value === null) return undefined
+  if (isList(value) && !/^(\d+|length)$/.test(step)) {
+    if (!path.multiEntry) throw new TypeError('a path through an array needs multiEntry')
+    return [...value].flatMap((item) => {
+      const found = valueAt(item, path, depth)
+      return found === undefined ? [] : isList(found) ? [...found] : [found]
+    })
+  }
+  const own = Object.hasOwn(value, step) ? value[step as keyof object] : undefined
+  return own === undefined ? path.fallbacks[depth] : valueAt(own, path, depth + 1)
+}
+
+function isList(value: unknown): value is unknown[] | Set<unknown> {
+  return Array.isArray(value) || value instanceof Set
 }
 
 /** Returns an index function. With `multiEntry`, it lists every combination of the items of the fields. */
@@ -47,18 +80,15 @@ export function functionOf({
   ignoreCase,
   defaults,
 }: Fields): (value: unknown) => IndexKey | undefined {
-  const paths = fields.map((path, at) =>
-    path.split('.').map((step, depth) => [step, defaultFrom(defaults?.[at]?.[depth])] as const),
-  )
+  const paths = fields.map((path, at) => ({
+    steps: path.split('.'),
+    fallbacks: defaults?.[at]?.map(defaultFrom) ?? [],
+    multiEntry,
+  }))
   return (value) => {
     const elements: unknown[] = []
     for (const path of paths) {
-      let found = value
-      for (const [step, fallback] of path) {
-        if (typeof found !== 'object' || found === null) return undefined
-        const own = Object.hasOwn(found, step) ? found[step as keyof object] : undefined
-        found = own === undefined ? fallback : own
-      }
+      const found = valueAt(value, path, 0)
       if (found === undefined) return undefined
       elements.push(found)
     }
@@ -70,7 +100,7 @@ export function functionOf({
 function combinationsOf(elements: readonly unknown[]): unknown[][] {
   let keys: unknown[][] = [[]]
   for (const element of elements) {
-    const items = Array.isArray(element) || element instanceof Set ? [...new Set(element)] : [element]
+    const items = isList(element) ? [...new Set(element)] : [element]
     if (keys.length * items.length > entriesPerRecordMax)
       throw new RangeError(`it has more than ${entriesPerRecordMax} index keys`)
     keys = keys.flatMap((key) => items.map((item) => [...key, item]))
@@ -79,5 +109,6 @@ function combinationsOf(elements: readonly unknown[]): unknown[][] {
 }
 
 export function inLowerCase(by: IndexKey): IndexKey {
-  return typeof by === 'string' ? by.toLowerCase() : Array.isArray(by) ? by.map(inLowerCase) : by
+  // The lower case of Σ depends on its place in a word, so a word would not start with its own beginning.
+  return typeof by === 'string' ? by.toLowerCase().replaceAll('ς', 'σ') : Array.isArray(by) ? by.map(inLowerCase) : by
 }

@@ -1,29 +1,42 @@
 /** The defaults that an index sees. Nothing here may import Node modules. */
 
+import { isDate } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes/portable'
 import { structured } from '@orbitkv/codecs'
+import { portableClock } from '@orbitkv/runtime/portable'
 import type { Member } from './defaults.ts'
 
 const codec = /* @__PURE__ */ structured<unknown>()
-/** A time of this century in seconds or milliseconds, or a date in the form of ISO 8601. */
-const timePattern = /\b[1-4]\d{9}(\d{3})?\b|\b2\d{3}-\d\d-\d\d/
+/** A default this close to the present counts as computed from the clock. It covers an expiry after a year. */
+const nearMs = 400 * 86_400_000
 const texts = new WeakMap<Member, string | null>()
 
 /**
- * A member's default in the form of `structured`, or null if it has no one value. An entry must not depend on when it is
+ * A default in the form of `structured`, or null if it has no one value. An entry must not depend on when it is
  * computed, and a schema does not say whether its default is a function. So a random value or a time counts as none.
  */
-export function defaultTextOf(member: Member | undefined): string | null {
-  if (member?.make === undefined) return null
-  if (!texts.has(member)) {
-    texts.set(member, null)
-    try {
-      const text = codec.encode(member.make()) as string
-      if (text === codec.encode(member.make()) && !timePattern.test(text)) texts.set(member, text)
-    } catch {
-      // An instance of a class has no such form.
-    }
+export function constantTextOf(make: () => unknown): string | null {
+  try {
+    const value = make()
+    if (value === undefined) return null
+    const text = codec.encode(value) as string
+    return text === codec.encode(make()) && !hasTime(value) ? text : null
+  } catch {
+    // An instance of a class has no such form.
+    return null
   }
+}
+
+/** Whether a value has a time near the present: a Date, a number of seconds or milliseconds, or a text of any of those. */
+function hasTime(value: unknown): boolean {
+  if (typeof value === 'object' && value !== null && !isDate(value))
+    return (Symbol.iterator in value ? [...Object(value)] : Object.values(value)).some(hasTime)
+  const times = [Number(value), Number(value) * 1000, Date.parse(String(value))]
+  return times.some((time) => Math.abs(time - portableClock.now()) < nearMs)
+}
+
+export function defaultTextOf(member: Member): string | null {
+  if (!texts.has(member)) texts.set(member, constantTextOf(member.make!))
   return texts.get(member)!
 }
 

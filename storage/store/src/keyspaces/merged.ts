@@ -10,6 +10,7 @@ import { deleteRecord } from './typed-rules.ts'
 
 type Change<Value> = (value: Value | undefined) => Value | undefined
 type Members = Record<string, unknown>
+type Path = readonly unknown[]
 
 /** Returns the value that a merge stores, or undefined to delete the key. Each call of `read` decodes the record anew. */
 export function merged<Value>(
@@ -22,10 +23,12 @@ export function merged<Value>(
   const result = resultOf(change, read(), keyspace, key)
   if (result === undefined || schema === undefined) return result
   const output = validated(schema, keyspace, key, result)
+  let again: { readonly issues?: unknown; readonly value?: unknown } | undefined
   /** The schema's output for a part that the function has changed, and the function's own for the rest. */
-  function keep(before: unknown, after: unknown, checked: unknown, path: readonly string[]): unknown {
+  function keep(before: unknown, after: unknown, checked: unknown, path: Path): unknown {
     if (before === undefined) return checked
     if (isSame(before, after)) return after
+    const parts = [before, after, checked]
     if (isRecord(before) && isRecord(after) && isRecord(checked)) {
       const members = { ...after, ...checked }
       for (const name of Object.keys(after)) {
@@ -35,23 +38,90 @@ export function merged<Value>(
       }
       return members
     }
-    if (!isRestored(checked, after)) {
-      const again = Object(schema!['~standard'].validate(output))
-      if (
-        !again.issues &&
-        !isSame(
-          checked,
-          path.reduce((part, name) => part?.[name], again.value),
+    if (parts.every((part) => part instanceof Map)) {
+      const [old, given, valid] = parts
+      if ([...valid].every(([name]) => given.has(name)))
+        return new Map(
+          [...valid].map(([name, one]) => [name, keep(old.get(name), given.get(name), one, [...path, name])]),
         )
-      )
-        throw indexErrors.transformed_twice({ keyspace, key: shown(key), field: path.join('.') || 'the value' })
     }
-    // An item keeps the members that this schema does not know.
-    return Array.isArray(checked) && Array.isArray(after)
-      ? checked.map((item, at) => (isRecord(item) && isRestored(item, after[at]) ? after[at] : item))
-      : checked
+    if (parts.every((part) => part instanceof Set))
+      return new Set(keep([...parts[0]], [...parts[1]], [...parts[2]], path) as unknown[])
+    if (!parts.every(Array.isArray)) return allowed(after, checked, path)
+    const [old, given, valid] = parts
+    const origins = originsOf(old, given)
+    const rotated = (): unknown => outputWith(path, [...given.slice(1), given[0]])
+    if (
+      given.length === valid.length &&
+      (!seemsMoved(given, valid) || isSame([...valid.slice(1), valid[0]], rotated()))
+    )
+      return valid.map((item, at) => keep(origins[at], given[at], item, [...path, at]))
+    // The schema has sorted or filtered the items, so only their contents tell which are untouched.
+    allowed(after, checked, path)
+    const untouched = given.filter((item, at) => isSame(origins[at], item))
+    return valid.map((item) => {
+      const at = untouched.findIndex((one) => isRestored(item, one))
+      return at < 0 ? item : untouched.splice(at, 1)[0]
+    })
+  }
+
+  /** Returns the schema's output for a changed part, unless storing it would falsify the change. */
+  function allowed(after: unknown, checked: unknown, path: Path): unknown {
+    if (isRestored(checked, after)) return checked
+    const details = { keyspace, key: shown(key), field: path.join('.') || 'the value' }
+    again ??= Object(schema!['~standard'].validate(output))
+    if (!again!.issues && !isSame(checked, partAt(again!.value, path))) throw indexErrors.transformed_twice(details)
+    // A member that the schema computes from others has the same output whatever it holds.
+    if (typeof path.at(-1) === 'string' && isSame(checked, outputWith(path, Symbol())))
+      throw argumentErrors.invalid_value({ ...details, issue: `the schema discards the change of ${details.field}` })
+    return checked
+  }
+
+  /** The schema's output for a part, had the function returned another one there. It is a symbol if the schema refuses that. */
+  function outputWith(path: Path, part: unknown): unknown {
+    try {
+      const probe = [structuredClone(result)]
+      const steps = [0, ...path]
+      const last = steps.pop()
+      const parent = Object(partAt(probe, steps))
+      if (parent instanceof Map) parent.set(last, part)
+      else parent[last as string] = part
+      return partAt(validated(schema!, keyspace, key, probe[0]), path)
+    } catch {
+      return Symbol()
+    }
   }
   return keep(read(), result, output, []) as Value
+}
+
+function partAt(value: unknown, path: Path): unknown {
+  let part = value
+  for (const step of path)
+    part = part instanceof Map ? part.get(step) : (part instanceof Set ? [...part] : Object(part))[step as string]
+  return part
+}
+
+/** For each item, the equal one of `before`. An edited item has the one that was in its place, and a new item has none. */
+function originsOf(before: readonly unknown[], after: readonly unknown[]): unknown[] {
+  const free = new Set(before.keys())
+  const equals = after.map((item) => {
+    for (const at of free) if (isSame(before[at], item) && free.delete(at)) return at
+    return undefined
+  })
+  let place = -1
+  return equals.map((at) => {
+    if (at === undefined && !free.delete(place + 1)) return undefined
+    place = at ?? place + 1
+    return before[place]
+  })
+}
+
+/** Whether an item of a schema's output resembles a given item at another position, and not the one at its own. */
+function seemsMoved(given: readonly unknown[], valid: readonly unknown[]): boolean {
+  const isFrom = (item: unknown, one: unknown): boolean => isRestored(item, one) || isRestored(one, item)
+  return valid.some(
+    (item, at) => !isFrom(item, given[at]) && given.some((one, from) => isFrom(item, one) && !isFrom(valid[from], one)),
+  )
 }
 
 function isSame(one: unknown, other: unknown): boolean {
