@@ -81,7 +81,9 @@ for (const place of placeNames) {
     assert.equal(await index.count(), 3)
     assert.equal(await index.count({ prefix: ['acme'], gte: ['ΚΩΣ'], lt: ['ΚΩΣ\u{10ffff}'] }), 1)
     await assert.rejects(index.count({ prefix: ['acme'], lt: ['acme', 'b'] }), { code: 'store.bad_range' })
-    const single = db.keyspace<unknown>('single', { indexes: { byName: { fields: ['people.name'] } } })
+    const single = db.keyspace<{ people: { name: string }[] }>('single', {
+      indexes: { byName: { fields: ['people.name'] } },
+    })
     await assert.rejects(single.put('a', { people: [{ name: 'ann' }] }), {
       code: 'store.index_failed',
       message: /multiEntry/,

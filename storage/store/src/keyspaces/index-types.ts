@@ -4,6 +4,7 @@ import type { Bounds } from './codec-types.ts'
 import type { IndexKey, IndexKeyRange } from './database-types.ts'
 
 type Many<Item> = readonly Item[] | ReadonlySet<Item>
+type Holder<Value> = Value extends Many<infer Item> ? Item : Value
 type Leaf = string | number | bigint | boolean | null | undefined | Date | Uint8Array | Many<unknown>
 
 /** The name of a field, or a path such as `reporter.email`. Paths are checked to a depth of four. */
@@ -14,7 +15,7 @@ export type FieldPath<Value, Above extends readonly unknown[] = []> = unknown ex
     : Above['length'] extends 4
       ? string
       : {
-          [Name in keyof Value & string]: Name | `${Name}.${FieldPath<Value[Name], [...Above, Name]>}`
+          [Name in keyof Value & string]: Name | `${Name}.${FieldPath<Holder<Value[Name]>, [...Above, Name]>}`
         }[keyof Value & string]
 
 /** An index that the store records and maintains for every writer. The values must be `structured` or `json`. */
@@ -37,7 +38,7 @@ type FieldAt<Value, Path> = unknown extends Value
     ? Path extends keyof Value
       ? Value[Path]
       : Path extends `${infer Name extends keyof Value & string}.${infer Rest}`
-        ? FieldAt<Value[Name], Rest>
+        ? FieldAt<Holder<Value[Name]>, Rest>
         : never
     : never
 
