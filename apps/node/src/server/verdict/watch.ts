@@ -191,7 +191,7 @@ class VerdictWatch {
     const last = this.#results.get(name)
     const isUnchanged = last === undefined ? next === config : last.state === state
     // What has served the start and is unchanged needs no test.
-    if (isInUse && isUnchanged && (last?.isSkipped ?? true)) {
+    if (isInUse && isUnchanged && (last === undefined || last.isSkipped)) {
       this.#results.set(name, { state, config: next, result: undefined, isSkipped: true })
       return undefined
     }
