@@ -34,6 +34,7 @@ import { BegunEntries } from './begun-entries.ts'
 import { calleeOf, type IdentifiedCall, placedInStep } from './call-places.ts'
 import { describe, misuse } from './entry-requests.ts'
 import { NestedCalls, type PendingCall, settle } from './nested-calls.ts'
+import { ignore, never } from './promises.ts'
 import { Replay } from './replay.ts'
 import { RunState } from './run-state.ts'
 import { type EndedStep, RunningSteps, type Work } from './running-steps.ts'
@@ -592,10 +593,3 @@ export class Journal {
     return actorErrors.diverged({ actor: details.actor, run: start.run!.id, recorded, found })
   }
 }
-
-/** Each is a new promise, so that what waits for it can be collected. */
-function never(): Promise<never> {
-  return new Promise(() => {})
-}
-
-function ignore(): void {}

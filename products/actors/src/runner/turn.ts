@@ -39,6 +39,7 @@ import { isPlainObject } from './loaded-type.ts'
 import type { LocalInstance } from './local-instance.ts'
 import { Pauses } from './pauses.ts'
 import { createsActor, PendingEffects, type Selection } from './pending-effects.ts'
+import { isThenable } from './promises.ts'
 import { nameOfRead } from './read-names.ts'
 import { Recording } from './recording.ts'
 import { Rejections } from './rejections.ts'
@@ -596,8 +597,4 @@ export class RunnerTurn implements KeySource {
   get details(): { actor: string; method: string } {
     return { actor: labelOf(this.instance.actor), method: this.start.method }
   }
-}
-
-function isThenable(value: unknown): boolean {
-  return typeof value === 'object' && value !== null && typeof Object(value).then === 'function'
 }

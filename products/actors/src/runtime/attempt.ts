@@ -21,10 +21,9 @@ import { type Instance, TurnLost, type TurnResult, type TurnStart } from '../cod
 import { digest } from '../digest.ts'
 import type { HookName } from '../hosted-type.ts'
 import { type Outcome, resultOf } from '../protocol.ts'
-import type { TriedRuns } from '../runner/shared.ts'
 import { Batch } from '../storage/batch.ts'
 import type { Activation } from './activation.ts'
-import { earlierCalls, hasSameCaller, recordPassing } from './earlier-calls.ts'
+import { recordPassing } from './earlier-calls.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
 import type { Place } from './exclusive-queue.ts'
 import type { AttemptMark, Job } from './job.ts'
@@ -32,6 +31,7 @@ import { assertNoCycle, assertRoom, hostedTypeOf, isExclusiveJob, isRefusal, isS
 import { chooseInstance, deactivate, undoCreation } from './lifecycle.ts'
 import type { Permits } from './permits.ts'
 import { askParent } from './queued-children.ts'
+import { isDiscarded, runTrial } from './trial.ts'
 import { ShardTurn } from './turn.ts'
 import { Parked, writeDeletion, writeOutcome, writeRecordOnly } from './writes.ts'
 
@@ -321,7 +321,7 @@ export class Attempt {
     if (isNew && !job.run && this.#environment.registry.find(address.type)?.isSynchronous(job.method)) {
       // Outside its steps, a run may have told others of changes that it has yet to commit, so a read waits for that commit.
       const isEarly = !job.mark && !job.overtakes && mailbox.holder?.turn?.stored?.steps.size === 0
-      const result = yield* this.#runTrial(isEarly)
+      const result = yield* runTrial(this, isEarly, this.#runOnTrial())
       if (result !== undefined) return result
       if (isEarly && !this.mayPass) {
         hold!.leave(this)
@@ -342,49 +342,12 @@ export class Attempt {
     return undefined
   }
 
-  /** Returns undefined if the trial is discarded. See runner/shared.ts. */
-  *#runTrial(isEarly: boolean): Steps<string | undefined> {
-    const { activation, job } = this
-    const isCall = !job.mark && !job.overtakes
-    const verdict = Promise.withResolvers<void>()
-    this.verdict = verdict.promise
-    try {
-      const own = (): Attempt | undefined => earlierCalls(this).find((earlier) => hasSameCaller(this, earlier))
-      // If that call turns out to be a read, this one need not wait for the holder.
-      const pending = isCall ? own()?.verdict : undefined
-      if (pending !== undefined) {
-        activation.mailbox.leave(this)
-        yield pending
-      }
-      const isOrdered = isCall && own() !== undefined
-      this.isBehind = isOrdered || job.overtakes || earlierCalls(this).some(({ verdict }) => verdict === undefined)
-      this.trial = isOrdered ? 'ordered' : !isCall || isEarly ? 'signal' : this.isBehind ? 'read' : 'call'
-      this.wasTried = true
-      const result = yield* this.#runShared()
-      if (result !== undefined) return result
-      yield* this.#admit()
-      return yield* this.#run()
-    } catch (error) {
-      if (!this.#discards(error)) throw error
-      const { signalled, started }: TriedRuns = Object(error).details
-      const { hold } = activation
-      // In its turn the run would have ended, so the second click of two would start it again.
-      if (isCall && started) hold!.assertStartable(started.split('\0'))
-      if (signalled) this.mayPass = !this.isBehind || signalled.split('\0').some((run) => hold?.has(run) !== false)
-      this.hasStarted = false
-      return undefined
-    } finally {
-      this.trial = this.verdict = undefined
-      verdict.resolve()
-    }
-  }
-
-  /** A failure may not count either, since the method may succeed in its turn, after the calls that are waiting. */
-  #discards(error: unknown): boolean {
-    if (!this.trial || this.isAborted || !this.hasStarted) return false
-    if (hasCode(error, 'actors.read_only')) return true
-    if (this.trial === 'read') return hasCode(error, 'actors.method_failed') || hasCode(error, 'actors.no_such_run')
-    return this.trial !== 'call' && isFailure(error)
+  /** Runs the method as a shared one, for a trial. */
+  *#runOnTrial(): Steps<string> {
+    const result = yield* this.#runShared()
+    if (result !== undefined) return result
+    yield* this.#admit()
+    return yield* this.#run()
   }
 
   /** Ends with the lock, once no other exclusive method holds the actor. Returns whether other jobs may have run meanwhile. */
@@ -559,7 +522,7 @@ export class Attempt {
       if (job.run && (job.run.isExclusive || !turn.isReentrant) && hasCode(error, 'actors.run_cancelled'))
         this.#abortedSteps = turn.watchSteps()
       turn.end(error)
-      if (this.#discards(error)) throw error
+      if (isDiscarded(this, error)) throw error
       this.#hasReachedOut ||= turn.hasCalled || turn.wasSuspended
       // A call without an idempotency key must take effect at most once. Its nested calls may have committed, so it
       // cannot be restarted.
