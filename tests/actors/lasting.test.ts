@@ -22,7 +22,7 @@ export const Log = defineActor({
   name: 'log',
   state: () => ({ count: 0, misplaced: 0 }),
   timeout: 120_000,
-  authenticate: ({ credentials = '' }) => credentials,
+  authenticate: ({ credentials = 'guest' }) => credentials,
   onConnect: (ctx) => ctx.emit('joined', ctx.caller),
   methods: {
     append(ctx, n) { if (n !== ctx.state.count++) ctx.state.misplaced++ },

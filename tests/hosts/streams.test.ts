@@ -13,8 +13,8 @@ async function serve(t: TestContext, { isMounted = true, refusal = 0, body = '' 
   const Row = defineActor({
     name: 'row',
     state: () => ({}),
-    authenticate: ({ credentials = '' }) => credentials,
-    authorize: ({ caller }) => caller === '' || caller === seen.token,
+    authenticate: ({ credentials = 'guest' }) => credentials,
+    authorize: ({ caller }) => caller === 'guest' || caller === seen.token,
     onConnect: () => void seen.connects++,
     methods: {
       say(ctx, data: number | string) {

@@ -43,6 +43,7 @@ async function startRetaining(t: TestContext, clock: Clock, retentionMs: number)
       return response.end(`<ListBucketResult>${entries.join('')}</ListBucketResult>`)
     }
     if (request.method === 'GET' || request.method === 'HEAD') {
+      if (object) response.setHeader('content-length', object.body.length)
       return object ? response.end(object.body) : errorAnswer(404, 'NoSuchKey')(request, response, 0)
     }
     if (object && clock.now() < object.time + retentionMs)

@@ -14,7 +14,8 @@ import { type CommandTable, commandAt } from './table.ts'
 const anybody = { group: 'server', categories: [], flags: ['noscript', 'loading', 'stale'] } as const
 const admins = { ...anybody, flags: ['admin', 'noscript', 'loading', 'stale'] } as const
 
-const noFile = 'ERR This Redis instance is not configured to use an ACL file. ACL SETUSER stores a user without one.'
+const noFile =
+  'ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in order to store users in the Redis configuration.'
 const passwordBitsDefault = 256
 const passwordBitsMax = 4096
 const logEntriesDefault = 10
