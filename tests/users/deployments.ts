@@ -10,7 +10,7 @@ import { temporaryFolder } from '../support/files.ts'
 import { orbitOk } from '../support/orbit.ts'
 import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
-import { asAdmin, type Deployment, type Doors } from './life.ts'
+import { asAdmin, type Deployment, type Endpoints } from './life.ts'
 
 const settingsFor = (file: string, backups: string) => ({
   ORBIT_REDIS_ACL_FILE: file,
@@ -18,7 +18,7 @@ const settingsFor = (file: string, backups: string) => ({
   ORBIT_BACKUP_TARGET: backups,
 })
 
-function backUp({ redis }: Doors) {
+function backUp({ redis }: Endpoints) {
   return orbitOk(['backup', '--url', `redis://admin@127.0.0.1:${redis}`], { env: { ORBIT_REDIS_PASSWORD: 'admin' } })
 }
 
@@ -26,7 +26,7 @@ function backUp({ redis }: Doors) {
 export function singleServer(t: TestContext, workers: number): Deployment {
   const folder = temporaryFolder(t).path
   const file = join(folder, 'users.acl')
-  const doors: Doors[] = []
+  const endpoints: Endpoints[] = []
   let generation = 0
   let server: Started | undefined
   const data = () => join(folder, `data-${generation}`)
@@ -37,7 +37,7 @@ export function singleServer(t: TestContext, workers: number): Deployment {
     const env = { ...settingsFor(file, backups()), ORBIT_MONITORING_ENABLED: 'false' }
     server = startInProcess(['serve', ...flags, `--workers=${workers}`], { folder, env })
     await server.says(/info +ready/)
-    doors[0] = { redis, http: `http://127.0.0.1:${http}`, etcd: `http://127.0.0.1:${etcd}` }
+    endpoints[0] = { redis, http: `http://127.0.0.1:${http}`, etcd: `http://127.0.0.1:${etcd}` }
   }
   const restart = async (meanwhile: () => unknown) => {
     await stop()
@@ -50,17 +50,17 @@ export function singleServer(t: TestContext, workers: number): Deployment {
   }
   const restore = async () => {
     const from = backups()
-    await backUp(doors[0])
+    await backUp(endpoints[0])
     generation++
     await restart(() => orbitOk(['restore', '--from', from, '--data', data()]))
   }
-  return { file, doors, start, stop, restart, events: { restore } }
+  return { file, endpoints, start, stop, restart, events: { restore } }
 }
 
 export function threeNodes(t: TestContext): Deployment {
   const folder = temporaryFolder(t).path
   const file = join(folder, 'users.acl')
-  const doors: Doors[] = []
+  const endpoints: Endpoints[] = []
   let generation = 0
   let cluster: TestCluster
   const backups = () => join(folder, `backups-${generation}`)
@@ -76,7 +76,7 @@ export function threeNodes(t: TestContext): Deployment {
       http: url,
       etcd: `http://127.0.0.1:${env.ORBIT_ETCD_PORT}`,
     }))
-    doors.splice(0, doors.length, ...all)
+    endpoints.splice(0, endpoints.length, ...all)
   }
   const startAll = (of: TestCluster) => Promise.all(of.nodes.map((node) => node.start()))
   const serve = async () => {
@@ -96,7 +96,7 @@ export function threeNodes(t: TestContext): Deployment {
     },
     async restore() {
       const from = backups()
-      await backUp(doors[0])
+      await backUp(endpoints[0])
       await cluster.close()
       generation++
       cluster = await create()
@@ -115,7 +115,7 @@ export function threeNodes(t: TestContext): Deployment {
       const admin = await standby.admin()
       await eventually(async () => (await regionStatus(admin)).shards.every(({ state }) => state === 'following'))
       await meanwhile()
-      const users = await asAdmin(doors[0], 'ACL', 'LIST')
+      const users = await asAdmin(endpoints[0], 'ACL', 'LIST')
       for (const { ports } of standby.nodes)
         await eventually(async () => assert.deepEqual(await asAdmin(ports, 'ACL', 'LIST'), users) ?? true)
       await cluster.close()
@@ -127,7 +127,7 @@ export function threeNodes(t: TestContext): Deployment {
   }
   return {
     file,
-    doors,
+    endpoints,
     events,
     async start() {
       cluster = await create()

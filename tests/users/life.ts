@@ -8,7 +8,7 @@ import { writeFileSync } from 'node:fs'
 import { Random } from '@orbitkv/base'
 import { RawClient } from '../redis/resp.ts'
 
-export interface Doors {
+export interface Endpoints {
   readonly redis: number
   readonly http: string
   readonly etcd: string
@@ -18,7 +18,7 @@ export interface Deployment {
   /** The ACL file of every node. */
   readonly file: string
   /** One for each running node. */
-  readonly doors: readonly Doors[]
+  readonly endpoints: readonly Endpoints[]
   start(): Promise<void>
   stop(): Promise<void>
   /** Events that must not change whose password gets in. Some run `meanwhile` while a node is down. */
@@ -38,7 +38,7 @@ interface Pass {
   readonly name: string
   readonly kind: string
   isValid: boolean
-  isAccepted(doors: Doors): Promise<boolean>
+  isAccepted(endpoints: Endpoints): Promise<boolean>
 }
 
 const names = ['ada', 'bob', 'default']
@@ -76,14 +76,14 @@ class Life {
   /** Resolves to the name whose passwords are worth the slow login of the etcd API. */
   async step(chosen: string | undefined): Promise<string> {
     const random = this.#random
-    const { doors, events } = this.#deployment
+    const { endpoints, events } = this.#deployment
     const name = random.pick(names)
     const drawn = chosen ?? random.pick(['command', 'command', 'command', 'edit', 'edit', 'restart', 'event'])
     const kind = drawn in events ? 'event' : drawn
     if (kind === 'command') await this.#command(name)
     if (kind === 'edit') {
       this.#edit(name)
-      for (const node of doors) assert.deepEqual(await asAdmin(node, 'ACL', 'LOAD'), { status: 'OK' })
+      for (const node of endpoints) assert.deepEqual(await asAdmin(node, 'ACL', 'LOAD'), { status: 'OK' })
     }
     if (kind === 'restart' || kind === 'event') this.closeConnections()
     if (kind === 'restart') {
@@ -103,17 +103,17 @@ class Life {
   }
 
   async check(focus: string): Promise<void> {
-    for (const doors of this.#deployment.doors) {
-      assert.equal((await fetch(`${doors.http}/v1/kv/key`)).status, 401, 'no login')
+    for (const endpoints of this.#deployment.endpoints) {
+      assert.equal((await fetch(`${endpoints.http}/v1/kv/key`)).status, 401, 'no login')
       for (const [name, passwords] of this.#passwords) {
         const entry = this.#users.get(name)
         for (const password of passwords) {
           const isAdmitted = entry?.isOn === true && entry.password === password
-          await this.#logIn(doors, { name, password }, isAdmitted, name === focus)
+          await this.#logIn(endpoints, { name, password }, isAdmitted, name === focus)
         }
       }
       for (const pass of this.#passes)
-        assert.equal(await pass.isAccepted(doors), pass.isValid, `${pass.kind} of ${pass.name}`)
+        assert.equal(await pass.isAccepted(endpoints), pass.isValid, `${pass.kind} of ${pass.name}`)
     }
     for (const { name, client, isEnded } of this.#connections) {
       const reply = await Promise.race([client.call('PING'), client.closed]).catch(() => undefined)
@@ -132,20 +132,20 @@ class Life {
     for (const { client } of this.#connections.splice(0)) client.close()
   }
 
-  async #logIn(doors: Doors, login: { name: string; password: string }, isAdmitted: boolean, isFocus: boolean) {
+  async #logIn(endpoints: Endpoints, login: { name: string; password: string }, isAdmitted: boolean, isFocus: boolean) {
     const { name, password } = login
-    const client = await RawClient.connect(doors.redis)
+    const client = await RawClient.connect(endpoints.redis)
     assert.equal('status' in (await client.call('AUTH', name, password)), isAdmitted, `${password} on Redis`)
     if (isAdmitted && isFocus) this.#connections.push({ name, client, isEnded: false })
     else client.close()
     const basic = `Basic ${btoa(`${name}:${password}`)}`
-    assert.equal(await isReadOverHttp(doors, basic), isAdmitted, `${password} on HTTP`)
+    assert.equal(await isReadOverHttp(endpoints, basic), isAdmitted, `${password} on HTTP`)
     if (!isFocus) return
-    const { token } = await post(`${doors.etcd}/v3/auth/authenticate`, login)
+    const { token } = await post(`${endpoints.etcd}/v3/auth/authenticate`, login)
     assert.equal(token !== undefined, isAdmitted, `${password} on the etcd API`)
-    if (!isAdmitted || doors !== this.#deployment.doors[0]) return
-    const issued = await post(`${doors.http}/v1/tokens`, { rules: ['~*', '+get'] }, basic)
-    const isReadOverEtcd = async ({ etcd }: Doors) =>
+    if (!isAdmitted || endpoints !== this.#deployment.endpoints[0]) return
+    const issued = await post(`${endpoints.http}/v1/tokens`, { rules: ['~*', '+get'] }, basic)
+    const isReadOverEtcd = async ({ etcd }: Endpoints) =>
       'header' in (await post(`${etcd}/v3/kv/range`, { key: btoa('key') }, token))
     this.#passes.push(
       { name, kind: 'a token', isValid: true, isAccepted: (at) => isReadOverHttp(at, `Bearer ${issued.token}`) },
@@ -157,7 +157,7 @@ class Life {
     const next = this.#draw(name, false)
     const words = next === undefined ? ['DELUSER', name] : ['SETUSER', name, 'reset', ...rulesOf(next)]
     this.story.push(words.slice(0, 5).join(' '))
-    const reply = await asAdmin(this.#random.pick(this.#deployment.doors), 'ACL', ...words)
+    const reply = await asAdmin(this.#random.pick(this.#deployment.endpoints), 'ACL', ...words)
     const before = this.#users.get(name)
     if (next === undefined && name === 'default') assert.match(JSON.stringify(reply), /cannot be removed/)
     else if (before?.isDeclared) {
@@ -200,13 +200,13 @@ function rulesOf({ isOn, password }: Entry): string[] {
   return [isOn ? 'on' : 'off', `>${password}`, ...rights]
 }
 
-export async function asAdmin({ redis }: Pick<Doors, 'redis'>, ...command: string[]) {
+export async function asAdmin({ redis }: Pick<Endpoints, 'redis'>, ...command: string[]) {
   const client = await RawClient.connect(redis)
   await client.call('AUTH', 'admin', 'admin')
   return client.call(...command).finally(() => client.close())
 }
 
-async function isReadOverHttp({ http }: Doors, authorization: string): Promise<boolean> {
+async function isReadOverHttp({ http }: Endpoints, authorization: string): Promise<boolean> {
   const reply = await fetch(`${http}/v1/kv/key`, { headers: { authorization } })
   assert.ok(reply.status === 401 || reply.status === 404, await reply.text())
   return reply.status === 404
