@@ -56,6 +56,8 @@ const samples: Readonly<Record<string, readonly [line: string, body?: unknown, h
   openApi: ['GET /v1/openapi.json'],
   cluster: ['GET /v1/cluster'],
   stats: ['GET /v1/stats'],
+  listKeyspaces: ['GET /v1/keyspaces'],
+  checkRights: ['POST /v1/rights', { checks: [{ command: 'get', key: 'a' }] }],
   keyspace: [
     'POST /v1/keyspace',
     {

@@ -64,6 +64,8 @@ function requestsOf({ send: sendAny, url }: TestServer): Requests {
       await send('POST /v1/keyspace', { action: 'declare', keyspace, indexes })
       await send('POST /v1/keyspace', { action: 'describe', keyspace })
     },
+    listKeyspaces: inOrder('GET /v1/keyspaces'),
+    checkRights: () => send('POST /v1/rights', { checks: [{ command: 'get', key: 'hot' }] }),
     packedRead: () => send(`POST ${packedReadPath}`, packed({ op: 'get', key: 'hot' })),
     packedScan: () =>
       send(`POST ${packedScanPath}`, packed({ op: 'scan', key: '', scan: { prefix: 'own/', limit: 8 } })),

@@ -40,7 +40,7 @@ export const kvErrors = defineErrors('kv', {
   },
   needs_upgrade: {
     retry: 'no',
-    text: 'an index of fields needs cluster version {needed}, and this cluster has {found}; upgrade every node first',
+    text: '{what} needs cluster version {needed}, and this cluster has {found}; upgrade every node first',
   },
   too_many_indexes: { retry: 'no', text: 'the keyspace {keyspace} would have more than {max} indexes' },
   too_many_keyspaces: { retry: 'no', text: 'the shard has {max} keyspaces already' },

@@ -64,6 +64,8 @@ export interface Entry {
 export interface Version extends Entry {
   /** Unix time of the write in milliseconds; absent if it precedes the retained history. */
   readonly time?: number
+  /** The revision that deleted the key, if that was the next change after this version. */
+  readonly deletedIn?: number
 }
 
 /** A half-open interval of keys. */
@@ -344,7 +346,8 @@ export type KvRequest =
   | { readonly kind: 'scan'; readonly scan: Scan; readonly at: number | undefined }
   // Each scan is short, and none is fixed.
   | { readonly kind: 'scans'; readonly scans: readonly Scan[]; readonly at: number | undefined }
-  | { readonly kind: 'history'; readonly key: Uint8Array; readonly limit: number; readonly at: number | undefined }
+  | (Keyed & { readonly kind: 'history'; readonly limit: number; readonly at: number | undefined })
+  | { readonly kind: 'keyspaces'; readonly name: string | undefined }
   | {
       readonly kind: 'revision'
       readonly time: number | undefined

@@ -4,7 +4,7 @@ import { KiB } from '@orbitkv/base'
 import { copyBytes } from '@orbitkv/bytes'
 import { type At, ColdRecord, copyKey, copyValue, Loads, latest, type RecordView } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
-import { defaultKeyspace, type ShardOwner, type Store } from '@orbitkv/store'
+import type { ShardOwner, Store } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
 import { validEntries } from './indexes/entries.ts'
 import { keyspaceToRead } from './keyspaces.ts'
@@ -107,24 +107,19 @@ function scannedEntry({ keysOnly, ifCached }: Scan, key: Uint8Array, record: Rec
   return Loads.outside(() => toEntry(key, record, keysOnly, values))
 }
 
-/** If the key is deleted at `at`, returns the last retained revision at which it existed. Otherwise returns `at`. */
-export function beforeDeletion(store: Store, key: Uint8Array, at: number): number {
-  const deletedAt = store.owner.deletedAt(defaultKeyspace, key)
-  return deletedAt !== undefined && deletedAt <= at && deletedAt > store.stats().oldestRevision ? deletedAt - 1 : at
-}
-
-/** The retained versions of a key since it was last created, newest first. */
-export function historyPage(store: Store, key: Uint8Array, limit: number, at: At): Page<Version> {
+/** The retained versions of a key as of the revision `at`, newest first, across its deletions. */
+export function historyPage(store: Store, { key, keyspace: named }: Keyed, limit: number, at: number): Page<Version> {
   const { oldestRevision } = store.stats()
+  const keyspace = keyspaceToRead(store.owner, named)
   const entries: Version[] = []
   let bytes = 0
-  for (let record = findRecord(store.owner, { key }, at); record !== undefined; ) {
+  for (let found = store.owner.lastPut(keyspace, key, at); found !== undefined; ) {
     if (entries.length === limit || bytes >= replyBytesMax) return { entries, hasMore: true }
-    const entry = toEntry(key, record)
+    const entry = { ...toEntry(key, found.record), ...(found.deletedIn && { deletedIn: found.deletedIn }) }
     const { revision } = entry
     bytes += entry.size
     entries.push(revision > oldestRevision ? { ...entry, time: stateAt(store, revision).time } : entry)
-    record = revision > oldestRevision ? findRecord(store.owner, { key }, revision - 1) : undefined
+    found = revision > oldestRevision ? store.owner.lastPut(keyspace, key, revision - 1) : undefined
   }
   return { entries, hasMore: false }
 }

@@ -15,6 +15,7 @@ import {
 } from '@orbitkv/shard'
 import { keyspacesOf, suppliedUpdates } from '@orbitkv/store'
 import type { Participant, Vote } from '@orbitkv/transactions'
+import { listKeyspaces } from './catalog.ts'
 import { type AttemptOutcome, giveWay, noteAttempt, noteGrouped } from './contests.ts'
 import { changesOf, type Findings, vote, type Work, writeAcrossShards } from './cross-shard.ts'
 import { failedOutcome, kvErrors } from './errors.ts'
@@ -43,7 +44,7 @@ import {
   type WriteResult,
 } from './messages.ts'
 import { ownsKey, slotOfRead } from './ranges.ts'
-import { beforeDeletion, entryOf, findRecord, stateAt, ValueSlab } from './reads.ts'
+import { entryOf, findRecord, stateAt, ValueSlab } from './reads.ts'
 import { receiptOf } from './receipt.ts'
 import { outOfOrder, RunOrder } from './run-order.ts'
 import { historyInSlices, partSize, scanEach, scanInSlices } from './slices.ts'
@@ -233,9 +234,11 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       case 'scans':
         return scanEach(this.#shard, request.scans, this.#state(request.at, call))
       case 'history': {
-        const at = this.#state(request.at ?? beforeDeletion(store, request.key, store.publishedRevision), call)
-        return historyInSlices(this.#shard, request.key, request.limit, at)
+        const { revision } = stateAt(store, request.at ?? store.publishedRevision)
+        return historyInSlices(this.#shard, request, request.limit, revision)
       }
+      case 'keyspaces':
+        return listKeyspaces(store.owner, request.name)
       case 'revision':
         if (request.lastSlot !== undefined && !this.#shard.owns(request.lastSlot)) {
           throw routingErrors.wrong_shard({ shard: this.#shard.id, slot: request.lastSlot })

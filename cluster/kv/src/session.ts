@@ -2,14 +2,17 @@
 
 import { andThen, type Eventually, hasCode, orRejected } from '@orbitkv/base'
 import type { CallOptions, Router, SlotMap } from '@orbitkv/routing'
-import { CallOrigin } from '@orbitkv/routing'
+import { CallOrigin, clusterVersions } from '@orbitkv/routing'
+import type { StoredKeyspace } from '@orbitkv/store/stored'
 import { ticketFor } from '@orbitkv/transactions'
+import { mergeKeyspaces } from './catalog.ts'
 import { failedOutcome, kvErrors } from './errors.ts'
 import { checkClaims, withClaims } from './indexes/updates.ts'
 import {
   type Entry,
   type Get,
   type GroupMember,
+  type Keyed,
   type KeyRange,
   type KeyspaceRequest,
   type KeyspaceState,
@@ -196,10 +199,23 @@ export class KvSession {
   }
 
   /** Versions from revision `at` backwards. */
-  history(key: Uint8Array, limit: number, at?: number): Promise<Page<Version>> {
+  history({ key, keyspace }: Keyed, limit: number, at?: number): Promise<Page<Version>> {
+    if (keyspace !== undefined) this.#requireCatalog('the history of a record')
     return this.#onceUp([slotOfKey(key)], () =>
-      this.#onShardOf(key, (target) => this.#read(target, { kind: 'history', key, limit, at })),
+      this.#onShardOf(key, (target) => this.#read(target, { kind: 'history', key, keyspace, limit, at })),
     )
+  }
+
+  /** Describes the typed keyspaces of all shards, or only the one with this name. */
+  async keyspaces(name?: string): Promise<StoredKeyspace[]> {
+    this.#requireCatalog('the list of keyspaces')
+    const request = { kind: 'keyspaces', name } as const
+    return mergeKeyspaces(await this.#onShards(undefined, (target) => this.#read<StoredKeyspace[]>(target, request)))
+  }
+
+  #requireCatalog(what: string): void {
+    const [needed, found] = [clusterVersions.keyspaceCatalog, this.#router.clusterVersion]
+    if (found < needed) throw kvErrors.needs_upgrade({ what, needed, found })
   }
 
   /**

@@ -9,7 +9,7 @@ import { TimeSlice } from '@orbitkv/runtime'
 import { loadAndRun, type Shard } from '@orbitkv/shard'
 import { failedOutcome, kvErrors } from './errors.ts'
 import { holdRevision, renewHold } from './held-revisions.ts'
-import { type Entry, type Outcome, type Page, replyBytesMax, type Scan, type Version } from './messages.ts'
+import { type Entry, type Keyed, type Outcome, type Page, replyBytesMax, type Scan, type Version } from './messages.ts'
 import { rangeAfter } from './ranges.ts'
 import { historyPage, scanPage } from './reads.ts'
 
@@ -74,9 +74,9 @@ function readScan(shard: Shard, scan: Scan, at: At): Page | Promise<Page> {
 
 export function historyInSlices(
   shard: Shard,
-  key: Uint8Array,
+  key: Keyed,
   limit: number,
-  at: At,
+  at: number,
 ): Page<Version> | Promise<Page<Version>> {
   const { store } = shard
   const size = store.owner.mayMiss ? coldHistoryPartSize : historyPartSize

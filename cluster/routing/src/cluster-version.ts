@@ -16,6 +16,8 @@ export const clusterVersions = {
   heldRuns: 9,
   /** Shards maintain indexes of fields, and claim their unique values. */
   fieldIndexes: 9,
+  /** Shards list their keyspaces, and the history of a keyspace's record. */
+  keyspaceCatalog: 9,
 } as const
 
 /** The version of the last release, which is the oldest whose nodes can run beside this one. */

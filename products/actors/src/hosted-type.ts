@@ -98,7 +98,14 @@ export class HostedType {
 
   get info(): TypeInfo {
     const { name, version, methods, views } = this.manifest
-    return { name, version, methods: [...methods], views: [...views] }
+    const internal = this.internal === true ? [...methods] : [...(this.internal || [])]
+    return {
+      name,
+      version,
+      methods: [...methods],
+      views: [...views],
+      ...(internal.length > 0 && { internalMethods: internal }),
+    }
   }
 
   hasMethod(name: string): boolean {

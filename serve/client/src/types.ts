@@ -342,8 +342,7 @@ export interface Client extends Reader, AsyncDisposable {
   /** Fetches one page of a range, with at most `limit` entries (default: 100). */
   page(options?: RangeOptions): Promise<Page<ReadBytes>>
   /**
-   * Iterates over the retained versions of a key, newest first, back to when the key was last created. This also works
-   * for a key that has since been deleted.
+   * Iterates over the retained versions of a key, newest first, including those from before a deletion.
    */
   history(key: Bytes, options?: ReadOptions): AsyncIterable<Entry<ReadBytes>>
   /** Opens a consistent view of all shards, now or at a past time. */

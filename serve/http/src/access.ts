@@ -205,6 +205,12 @@ export class Caller {
     )
   }
 
+  /** Whether `authorize` would let the caller write a key with a command. It records no denial. */
+  mayWrite(name: string, key: Uint8Array): boolean {
+    const command = this.#access.users.catalogue.numberOf(name) ?? -1
+    return this.#rights.every((rights) => rights.denies(useOf(command, key, false)) === undefined)
+  }
+
   /** Whether the caller may set every key with a prefix. It records no denial. */
   mayWritePrefix(prefix: Uint8Array): boolean {
     const command = this.#access.users.catalogue.numberOf('set') ?? -1

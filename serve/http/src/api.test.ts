@@ -137,6 +137,7 @@ test('the OpenAPI document is valid, and every operation replies as it says', as
   const put = { op: 'put', key: 'a', value: { base64: '/w==' }, ttl: 60_000 }
   const bodies: Record<string, unknown> = {
     batch: { operations: [put, { op: 'get', key: 'a' }, { ...put, ifRevision: 0 }, { op: 'delete', key: 'b' }] },
+    checkRights: { checks: [{ command: 'set', key: 'a', write: true }] },
     issueToken: { rules: ['+get'] },
     keyspace: { action: 'describe', keyspace: { name: 'users' } },
     revokeToken: { token: `orbit-token-${'x'.repeat(43)}` },

@@ -150,7 +150,7 @@ test('every route needs credentials, and every data route needs rights', async (
     }
     const json = body && (bodies[name] ?? { operations: [put] })
     assert.equal((await send(line, json)).status, name === 'live' || name === 'ready' ? 200 : 401, line)
-    if (isPublic === true || name === 'cluster' || name === 'openApi') continue
+    if (isPublic === true || ['cluster', 'openApi', 'checkRights'].includes(name)) continue
     assert.match((await send(line, json, basic('none:pw'))).text.replaceAll('\\', ''), /"code":"http.forbidden"/, line)
   }
   assert.equal(shards.stores[0]!.owner.revision, 0)

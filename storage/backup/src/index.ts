@@ -17,6 +17,7 @@ export {
   type BackupKind,
   isComplete,
   type Manifest,
+  mayBeComplete,
   type ShardState,
   type StoreBackups,
   type Unreadable,

@@ -213,6 +213,12 @@ export function nextSequence(kind: BackupKind, newest: number): number {
   return kind === 'archive' || newest === 0 ? newest + 1 : (Math.floor(newest / sequenceStep) + 1) * sequenceStep
 }
 
+/** False if the sequence number in a manifest's key is that of a log archive. */
+export function mayBeComplete(key: string): boolean {
+  const sequence = sequenceOf(key)
+  return sequence === 1 || sequence % sequenceStep === 0
+}
+
 /** The key of the marker object which shows that a store has backups here. */
 export function storeKey(storeId: string): string {
   return `stores/${storeId}`

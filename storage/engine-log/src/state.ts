@@ -150,10 +150,10 @@ export abstract class LogState {
     this.#guard.run('keys', () => this.index.trust.run('refuse', readKeys))
   }
 
-  deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined {
+  deletedAt(keyspace: Keyspace, key: Uint8Array, at: At = latest): number | undefined {
     this.assertOpen()
     if (this.index.trust.failsLookups) this.index.trust.assertTrusted()
-    return this.#guarded(() => this.index.trust.run('refuse', () => this.#reader.deletedAt(keyspace, key)))
+    return this.#guarded(() => this.index.trust.run('refuse', () => this.#reader.deletedAt(keyspace, key, at)))
   }
 
   replacedKeys(...args: Parameters<ReplacedKeys>): ReturnType<ReplacedKeys> {

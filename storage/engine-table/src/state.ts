@@ -92,12 +92,13 @@ export class TableState implements Sources {
     return this.stored.table.mayMiss === true
   }
 
-  deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined {
-    this.assertOpen()
+  deletedAt(keyspace: Keyspace, key: Uint8Array, at: At = latest): number | undefined {
+    const { stored, overlay } = this
+    const view = this.#viewOf(at)
     const id = idOf(key, 0, key.length)
-    const pending = this.overlay.find(keyspace, id, latestView)
-    const newest = pending?.version ?? this.stored.newest(keyspace, key, 0, key.length)
-    const version = this.overlay.afterRanges(id, newest, pending, latestView)
+    const pending = overlay.find(keyspace, id, view)
+    const seen = pending?.version ?? stored.rewind(stored.newest(keyspace, key, 0, key.length), view.revision)
+    const version = overlay.afterRanges(id, seen, pending, view)
     return version === undefined || version.kind === 'put' ? undefined : version.revision
   }
 

@@ -345,8 +345,8 @@ export interface State {
    * exception for each key. False promises nothing.
    */
   gatherMiss?(keyspace: Keyspace, key: Uint8Array, start: number, end: number): boolean
-  /** The revision that deleted a key, while that is its newest change and history retains it. */
-  deletedAt?(keyspace: Keyspace, key: Uint8Array): number | undefined
+  /** The revision that deleted a key, if that is its newest change as of `at` (by default `latest`) and history retains it. */
+  deletedAt?(keyspace: Keyspace, key: Uint8Array, at?: At): number | undefined
   /**
    * Lists, in short steps, the keys that existed at the retained revision `at` and were overwritten or deleted by `until`.
    * Pass 0 as the first `cursor`, and then that of each result until it has none. A range at `at` would instead sort all

@@ -82,6 +82,17 @@ export class StoreOwner implements ShardOwner {
     return this.#engine.deletedAt?.(keyspace, key)
   }
 
+  lastPut(keyspace: Keyspace, key: Uint8Array, at: number): ReturnType<ShardOwner['lastPut']> {
+    const engine = this.#engine
+    for (let state = this.#stateOf(at), deletedIn: number | undefined; ; state = deletedIn - 1) {
+      const record = engine.get(keyspace, key, 0, key.length, state)
+      noteProgress(1 + ((record?.valueBytes ?? 0) >>> 10))
+      if (record !== undefined) return { record, deletedIn }
+      deletedIn = engine.deletedAt?.(keyspace, key, state)
+      if (deletedIn === undefined || deletedIn <= this.#writes.history.oldestRevision) return undefined
+    }
+  }
+
   get replacedKeys(): Engine['replacedKeys'] {
     return this.#engine.replacedKeys?.bind(this.#engine)
   }

@@ -485,6 +485,12 @@ export interface ShardOwner extends Owner, CommittedReads, Loader {
    * the delete is no longer in the retained history.
    */
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined
+  /** A key's newest retained value as of a revision, even if it had expired by then, or a later revision had deleted it. */
+  lastPut(
+    keyspace: Keyspace,
+    key: Uint8Array,
+    at: number,
+  ): { readonly record: RecordView; readonly deletedIn: number | undefined } | undefined
   /** Undefined if the backend lacks `Engine.replacedKeys`. */
   readonly replacedKeys?: Engine['replacedKeys']
   /** For a leader: see `Engine.scanFiles`. The scan includes keys that have expired but are not deleted yet. */

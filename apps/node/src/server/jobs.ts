@@ -9,7 +9,7 @@
 
 import { messageOf } from '@orbitkv/base'
 import type { VerifyReport } from '@orbitkv/engine'
-import type { RequestedKind, StoreBackup } from '@orbitkv/restore'
+import type { BackupTarget, RequestedKind, StoreBackup } from '@orbitkv/restore'
 
 export interface BackupResult {
   readonly path: string
@@ -32,6 +32,8 @@ export type JobStatus<Result> =
 export class Jobs {
   /** components/backup.ts sets it, so it is undefined if backups are off. */
   backUp: ((kind: RequestedKind) => Promise<BackupResult>) | undefined
+  /** Likewise. It gives the target of the backups, and the id under which this store or cluster writes there. */
+  backupTarget: (() => Promise<{ target: BackupTarget; id: string }>) | undefined
   /** components/verify.ts sets it. */
   verify: (() => Promise<VerifyResult>) | undefined
   readonly #statuses: Record<'backup' | 'verify', JobStatus<unknown>> = {

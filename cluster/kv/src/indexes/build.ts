@@ -51,7 +51,11 @@ export function runKeyspaceRequest(
       return describe(owner, keyspace)
     case 'declare':
       if (router.clusterVersion < clusterVersions.fieldIndexes && request.indexes.some(({ fields }) => fields))
-        throw kvErrors.needs_upgrade({ needed: clusterVersions.fieldIndexes, found: router.clusterVersion })
+        throw kvErrors.needs_upgrade({
+          what: 'an index of fields',
+          needed: clusterVersions.fieldIndexes,
+          found: router.clusterVersion,
+        })
       declare(owner, request)
       return describe(owner, keyspace)
     case 'check':

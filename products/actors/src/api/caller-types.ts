@@ -163,6 +163,8 @@ export interface TypeInfo {
   readonly version: number
   readonly methods: string[]
   readonly views: string[]
+  /** The methods that only actors and reminders may call. It is absent if there are none. */
+  readonly internalMethods?: string[]
 }
 
 export interface ActorEvent {

@@ -66,7 +66,15 @@ export const args = v.optional(v.array(v.unknown()))
 export const bytes = v.exactOptional(v.array(v.array(v.union([v.string(), v.number()]))))
 export const names = v.array(v.string())
 export const typesReply = v.object({
-  types: v.array(v.object({ name: v.string(), version: v.number(), methods: names, views: names })),
+  types: v.array(
+    v.object({
+      name: v.string(),
+      version: v.number(),
+      methods: names,
+      views: names,
+      internalMethods: v.exactOptional(names),
+    }),
+  ),
 })
 
 export function authorized(request: ApiRequest, command: string, use: 'read' | 'write'): { type: string; id: string } {

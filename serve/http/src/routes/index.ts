@@ -3,6 +3,7 @@
 import type { Router } from '@orbitkv/routing'
 import type { HttpApi } from '../api.ts'
 import { batchRoute } from './batches.ts'
+import { keyspacesRoute, rightsRoute } from './catalog.ts'
 import { keyspaceRoute } from './indexes.ts'
 import { keyRoutes } from './keys.ts'
 import { leaseRoutes } from './leases.ts'
@@ -23,5 +24,6 @@ export function addStandardRoutes(api: HttpApi, router: Router, info: ServerInfo
     ...leaseRoutes(router),
   )
   api.add(...packedRoutes(router), ...tokenRoutes(api.attach(router, info)))
+  api.add(keyspacesRoute(router), rightsRoute)
   api.add(watchRoute(router), streamsRoute, keyspaceRoute(router), ...serverRoutes(router, info, api.routes))
 }

@@ -2,7 +2,7 @@
 
 import { andThen } from '@orbitkv/base'
 import { compileGlob, type Glob } from '@orbitkv/bytes'
-import { type Entry, type KeyRange, kvErrors, type Page, type Scan, toKeyRange } from '@orbitkv/kv'
+import { accessKeyOf, type Entry, type KeyRange, kvErrors, type Page, type Scan, toKeyRange } from '@orbitkv/kv'
 import { Intake, type Router } from '@orbitkv/routing'
 import type { TimeSlice } from '@orbitkv/runtime'
 import { type IndexedOperation, type PackedPage, packedScanPath, sharedScanEntriesMax } from '@orbitkv/wire'
@@ -168,27 +168,33 @@ async function matching(entries: readonly Entry[], glob: Glob, slice: TimeSlice)
 }
 
 function historyRoute(router: Router): Route {
-  const versionSchema = v.object({ ...entrySchema.entries, time: v.optional(integer()) })
+  const versionSchema = v.object({
+    ...entrySchema.entries,
+    time: v.optional(integer()),
+    deletedIn: v.optional(integer()),
+  })
   return route({
     method: 'GET',
     path: '/v1/history/{key+}',
     name: 'history',
     summary: 'List the retained versions of a key, newest first',
-    query: v.strictObject({ ...readQuery, ...pageQuery }),
+    query: v.strictObject({ ...readQuery, ...keyspaceQuery, ...pageQuery }),
     headers: sessionHeader,
     reply: v.object({ entries: v.array(versionSchema), cursor: v.nullable(v.string()) }),
     async handle(request) {
       const { cursor, limit } = request.query
       const key = request.param('key')
-      request.caller.authorize('get', key)
-      request.caller.authorize('orbit.at', key)
+      const keyspace = keyspaceOf(request.query)
+      request.caller.authorize('get', accessKeyOf(keyspace, key))
+      request.caller.authorize('orbit.at', accessKeyOf(keyspace, key))
       if (cursor !== undefined && !/^h\.\d{1,15}$/.test(cursor)) throw kvErrors.bad_token({ name: 'cursor' })
       const at = cursor === undefined ? undefined : Number(cursor.slice(2))
-      const page = await withSession(router, request, (session) => session.history(key, limit, at))
+      const page = await withSession(router, request, (session) => session.history({ key, keyspace }, limit, at))
       const last = page.hasMore ? page.entries.at(-1) : undefined
       const entries = await mapInSlices(page.entries, request.slice, (version) => ({
         ...toJsonEntry(version),
         time: version.time,
+        deletedIn: version.deletedIn,
       }))
       return { json: { entries, cursor: last === undefined ? null : `h.${last.revision - 1}` } }
     },

@@ -51,6 +51,8 @@ export class VersionReader {
   /** The location that the last call of `newest` found. */
   newestSegment = 0
   newestOffset8 = 0
+  #seenSegment = 0
+  #seenOffset8 = 0
   /** Sink for the load in `#touchValue`, so that the compiler does not eliminate it. */
   touched = 0
 
@@ -137,16 +139,40 @@ export class VersionReader {
     space.index.storeAt(leaf, slot, point.segment, point.offset8)
   }
 
-  /** Returns the revision at which a key was deleted, or undefined if its newest indexed record is not a delete. */
-  deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined {
+  /** Returns the revision at which a key was deleted, or undefined if its newest record as of `at` is not a delete. */
+  deletedAt(keyspace: Keyspace, key: Uint8Array, at: At): number | undefined {
     const point = this.#point
-    if (!point.find(keyspace, key, 0, key.length) || (point.segment & deadBit) === 0) return undefined
-    const [segment, offset8] = [point.segment & segmentMask, point.offset8]
+    if (!point.find(keyspace, key, 0, key.length) || !this.#walk(point.segment, point.offset8, at, this.#record))
+      return undefined
+    if ((this.#seenSegment & deadBit) === 0) return undefined
+    const [segment, offset8] = [this.#seenSegment & segmentMask, this.#seenOffset8]
     const record =
       segment === 0
         ? this.#records.read(this.#aliases.segment(offset8), this.#aliases.offset8(offset8), this.#record)
         : this.#records.read(segment, offset8, this.#record)
     return record.revision
+  }
+
+  /** Finds the put or delete that a read at `at` sees, and stores its location in `#seenSegment` and `#seenOffset8`. */
+  #walk(segment: number, offset8: number, at: At, scratch: LogRecord): boolean {
+    for (let links = 0; at !== latest && !this.#sees(segment & segmentMask, offset8, at); links++) {
+      if (links === linksBeforeSkip && this.#skipVersions(segment, offset8, at, scratch)) {
+        segment = this.#versions.olderSegment
+        offset8 = this.#versions.olderOffset8
+        if (segment === 0 && offset8 === 0) return false
+      } else if ((segment & segmentMask) === 0) {
+        const alias = offset8
+        segment = this.#aliases.olderSegment(alias)
+        offset8 = this.#aliases.olderOffset8(alias)
+      } else {
+        if (!this.#versions.find(segment & segmentMask, offset8)) return false
+        segment = this.#versions.olderSegment
+        offset8 = this.#versions.olderOffset8
+      }
+    }
+    this.#seenSegment = segment
+    this.#seenOffset8 = offset8
+    return true
   }
 
   /**
@@ -157,21 +183,9 @@ export class VersionReader {
     let segment = entrySegment
     let offset8 = entryOffset8
     if (at !== latest && (at !== published || !this.allPublished)) {
-      for (let links = 0; !this.#sees(segment & segmentMask, offset8, at); links++) {
-        if (links === linksBeforeSkip && this.#skipVersions(segment, offset8, at, into)) {
-          segment = this.#versions.olderSegment
-          offset8 = this.#versions.olderOffset8
-          if (segment === 0 && offset8 === 0) return undefined
-        } else if ((segment & segmentMask) === 0) {
-          const alias = offset8
-          segment = this.#aliases.olderSegment(alias)
-          offset8 = this.#aliases.olderOffset8(alias)
-        } else {
-          if (!this.#versions.find(segment & segmentMask, offset8)) return undefined
-          segment = this.#versions.olderSegment
-          offset8 = this.#versions.olderOffset8
-        }
-      }
+      if (!this.#walk(segment, offset8, at, into)) return undefined
+      segment = this.#seenSegment
+      offset8 = this.#seenOffset8
     }
     if (segment & deadBit) return undefined
     if (!this.#hasSlowPath && this.#records.readCopy(segment, offset8, into) !== undefined) return into

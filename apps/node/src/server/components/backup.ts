@@ -88,6 +88,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
     target: repository.where,
     stores: await backUpAll(worker.router, existing(), { id: randomUUID(), kind }),
   })
+  worker.shared(jobs).backupTarget = async () => ({ target: repository, id: await setOf(worker) })
   if (worker.index === 0) logger.tell('info', 'backups', { to: repository.where })
   return {
     async drain(deadlineMs) {

@@ -7,7 +7,7 @@ import { version } from '../../version.ts'
 import { accessRegistry } from '../access.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext } from '../component.ts'
-import { backupRoute } from '../console/backup-route.ts'
+import { backupListRoute, backupRoute } from '../console/backup-route.ts'
 import { clientRoutes } from '../console/client-routes.ts'
 import { debugRoute } from '../console/debug-route.ts'
 import { diskRoute } from '../console/disk-route.ts'
@@ -57,7 +57,7 @@ export function start(worker: WorkerContext): Component {
   if (config.get('etcd.port') >= 0) api.add(etcdRoute(worker))
   api.add(...redisRoutes(worker), ...clientRoutes(worker), ...historyRoutes(worker, info.metrics))
   api.add(...statusRoutes(worker, info), backupRoute(worker), debugRoute(worker), planRoute, ...fileRoutes())
-  api.add(diskRoute(worker))
+  api.add(diskRoute(worker), backupListRoute(worker))
   return {
     async listen(first) {
       const isShared = worker.workerCount > 1 && supportsSharedPorts
