@@ -264,6 +264,17 @@ const definitionChecks: Checks<keyof OrbitKeyspaceOptions<unknown>, OrbitDatabas
     await lines.batch().put(['a', 10], 0).put(['a', 9], 0).put(['b', 1], 0).commit()
     assert.equal(keysOf(await all(lines.range({ prefix: ['a'] }))), 'a,9,a,10')
   },
+  async partitioned(db) {
+    const indexes = { byName: { fields: ['name'], unique: true } } as const
+    const users = db.keyspace(unique(), {
+      key: tuple<[string, number]>(),
+      partitioned: true,
+      schema: v.object({ name: v.string() }),
+      indexes,
+    })
+    await users.batch().put(['b', 1], { name: 'ann' }).put(['a', 2], { name: 'ann' }).commit()
+    assert.deepEqual((await users.index('byName').get(['b', 'ann']))?.key, ['b', 1])
+  },
   async value(db) {
     const salt = Buffer.from('c0ffee', 'hex')
     const salts = db.keyspace(unique())

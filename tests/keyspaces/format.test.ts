@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { asDatabase, type Database, jsonOf, open, openDatabase, type Store, utf8 } from 'orbitkv'
+import { asDatabase, type Database, jsonOf, open, openDatabase, type Store, tuple, utf8 } from 'orbitkv'
 import { connect } from 'orbitkv/client'
 import { z } from 'zod'
 import { root, temporaryFolder } from '../support/files.ts'
@@ -71,6 +71,18 @@ for (const side of ['owner', 'client'] as const) {
       entries.map(({ key }) => key),
       ['ann', 'cy', 'bob'],
     )
+    snapshot.close()
+  })
+
+  test(`the partitions of format 3 serve the ${side}, and need no rebuild`, async (t) => {
+    const db = await openDatabase((await share(t, 'keyspaces-v3-partitions'))[side] as Store)
+    const definition = { key: tuple(), partitioned: true }
+    await assert.rejects(db.keyspace('issues', definition).put([7, 2], { slug: 'x' }), { code: 'store.not_unique' })
+    const snapshot = await db.snapshot()
+    const indexes = { bySlug: { fields: ['slug'], unique: true }, anySlug: { fields: ['slug'], global: true } } as const
+    const issues = db.keyspace('issues', { ...definition, indexes }).at(snapshot)
+    assert.deepEqual((await issues.index('bySlug').get(['a}', 'x']))?.key, ['a}', true])
+    assert.equal(await issues.index('anySlug').count({ prefix: 'x' }), 2)
     snapshot.close()
   })
 }

@@ -9,6 +9,8 @@ export interface ModelIndex {
   readonly unique: boolean
   readonly multiEntry: boolean
   readonly ignoreCase: boolean
+  /** Whether the column `org` leads the index, in its own case. */
+  readonly isLocal: boolean
   /** The default of the field `rank`. */
   readonly rank: number | undefined
 }
@@ -56,10 +58,10 @@ export class SqliteModel {
   /** The keys that a range of an index lists, or one of the keys themselves. */
   list(index: ModelIndex | undefined, { prefix, bounds, reverse }: Query): [string, number][] {
     const columns = index ? columnsOf(index) : ['org', 'id']
-    const given = index?.ignoreCase ? 'folded(?)' : '?'
+    const given = (at: number): string => (index?.ignoreCase && columns[at] !== 'org' ? 'folded(?)' : '?')
     const tests = [
-      ...prefix.map((_, at) => `${columns[at]} IS ${given}`),
-      ...Object.keys(bounds).map((name) => `${columns[prefix.length]} ${operators[name]} ${given}`),
+      ...prefix.map((_, at) => `${columns[at]} IS ${given(at)}`),
+      ...Object.keys(bounds).map((name) => `${columns[prefix.length]} ${operators[name]} ${given(prefix.length)}`),
     ]
     const order = [...columns, 'org', 'id'].map((column) => `${column} ${reverse ? 'DESC' : 'ASC'}`)
     const sql = `SELECT org, id FROM (${index ? entriesOf(index) : 'SELECT * FROM records'}) WHERE ${['1', ...tests].join(' AND ')} ORDER BY ${order}`
@@ -70,8 +72,8 @@ export class SqliteModel {
   }
 }
 
-function columnsOf({ fields }: ModelIndex): string[] {
-  return fields.map((_, at) => `c${at}`)
+function columnsOf({ fields, isLocal }: ModelIndex): string[] {
+  return [...(isLocal ? ['org'] : []), ...fields.map((_, at) => `c${at}`)]
 }
 
 function folded(value: string): string {

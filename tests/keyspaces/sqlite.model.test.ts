@@ -19,14 +19,18 @@ const samples: Readonly<Record<string, readonly Scalar[]>> = {
   rank: [-1, 0, 1, 2, 2.5, 7, null],
   'user.email': ['a@x', 'A@x', 'b@x', 'c@x', 'd@x', 'e@x', 'é@x', 'f@x', 'g@x', 'h@x'],
   labels: ['bug', 'Bug', 'ui', 'db'],
-  org: ['a', 'ab', 'b'],
+  org: ['a', 'A', 'a}|{', 'a|'],
   id: [0, 1, 2, 3],
 }
 
 function issuesOf(db: OrbitDatabase, name: string, indexes: Readonly<Record<string, ModelIndex>>, rank?: number) {
   const schema = v.looseObject({ rank: v.optional(v.nullable(v.number()), rank) })
-  const definitions = Object.entries(indexes).map(([index, { rank: _, ...definition }]) => [index, definition])
-  return db.keyspace<Doc, Key>(name, { key, schema, indexes: Object.fromEntries(definitions) })
+  const definitions = Object.entries(indexes).map(([index, { rank: _, isLocal, ...definition }]) => [
+    index,
+    { ...definition, global: !isLocal },
+  ])
+  const partitioned = name.startsWith('partitioned')
+  return db.keyspace<Doc, Key>(name, { key, schema, partitioned, indexes: Object.fromEntries(definitions) })
 }
 
 interface Instance {
@@ -36,11 +40,15 @@ interface Instance {
   readonly rank: number | undefined
 }
 
-async function runProgram(place: Awaited<ReturnType<typeof openDatabases>>, seed: number): Promise<void> {
+async function runProgram(
+  place: Awaited<ReturnType<typeof openDatabases>>,
+  seed: number,
+  partitioned: boolean,
+): Promise<void> {
   const random = new Random(seed)
   const below = (count: number): number => random.uint32() % count
   const pick = <Item>(items: readonly Item[]): Item => items[below(items.length)]
-  const name = `issues-${seed}`
+  const name = `${partitioned ? 'partitioned' : 'issues'}-${seed}`
   const model = new SqliteModel()
   /** The indexes that the store has, by their name and definition. */
   const stored = new Map<string, ModelIndex>()
@@ -78,6 +86,7 @@ async function runProgram(place: Awaited<ReturnType<typeof openDatabases>>, seed
         unique,
         multiEntry,
         ignoreCase: below(3) === 0,
+        isLocal: partitioned && below(3) > 0,
         rank: fields.includes('rank') ? rank : undefined,
       }
     }
@@ -137,7 +146,7 @@ async function runProgram(place: Awaited<ReturnType<typeof openDatabases>>, seed
   async function list(instance: Instance): Promise<void> {
     const label = pick([undefined, ...Object.keys(instance.indexes), ...Object.keys(instance.indexes)])
     const index = label === undefined ? undefined : instance.indexes[label]
-    const fields = index?.fields ?? ['org', 'id']
+    const fields = index ? [...(index.isLocal ? ['org'] : []), ...index.fields] : ['org', 'id']
     const prefix = fields.slice(0, below(fields.length + 1)).map((field) => pick(samples[field]))
     const next = index || prefix.length > 0 ? samples[fields[prefix.length]]?.filter((one) => one !== null) : undefined
     const names = next ? [pick(['gt', 'gte', '']), pick(['lt', 'lte', ''])].filter(Boolean) : []
@@ -188,6 +197,8 @@ for (const name of placeNames) {
   test(`${name}: generated programs agree with SQLite`, async (t) => {
     const place = await openDatabases(t, name)
     for (const seed of seedsFor('keyspaces and SQLite', { kept: [], fresh: 4 }))
-      await t.test(`seed ${seed}`, () => runProgram(place, seed))
+      await t.test(`seed ${seed}`, () => runProgram(place, seed, false))
+    for (const seed of seedsFor('partitions and SQLite', { kept: [], fresh: 3 }))
+      await t.test(`partitioned, seed ${seed}`, () => runProgram(place, seed, true))
   })
 }

@@ -1,5 +1,6 @@
 /** Conditional writes whose keys or ranges span shards: this service's side of two-phase commit. */
 
+import { partitionBytesOf } from '@orbitkv/codecs'
 import { type Change, gather } from '@orbitkv/engine'
 import { type Acknowledgement, routingErrors, type SlotMap } from '@orbitkv/routing'
 import { loadAndRun, type Shard } from '@orbitkv/shard'
@@ -193,6 +194,7 @@ function partsOf(
   // On each shard, one slot stands for a key of a unique index. A new leader
   // locks that whole slot, which excludes the writes that lock only the key in it.
   const lockUnique = (id: number, indexKey: Uint8Array): Work => {
+    if (partitionBytesOf(indexKey) > 0) return workOn(id, slotOfKey(indexKey))
     const { first, last } = map.rangesOf(id).at(-1)!
     return Object.assign(workOn(id, first + (slotOfKey(indexKey) % (last - first + 1))), { lastSlot: last })
   }
@@ -208,7 +210,7 @@ function partsOf(
     if ('claimed' in condition) {
       // A client's mutation names the values that it locks. For an index of fields, the claim does so.
       const home = condition.isOwn === undefined ? undefined : map.shardOfKey(condition.claimant)
-      for (const id of map.shards)
+      for (const id of slotOfRead(condition) === undefined ? map.shards : [map.shardOfKey(condition.claimant)])
         lockUnique(id, condition.claimed).conditions.push([
           index,
           id === home ? { ...condition, isOwn: true } : condition,

@@ -5,9 +5,11 @@
 
 import { crc32 } from 'node:zlib'
 import { toLatin1 } from '@orbitkv/bytes/portable'
+import { partitionBytesOf } from '@orbitkv/codecs'
 import type { LockedKeys } from '@orbitkv/shard'
 import { hashOfFields } from './indexes/entries.ts'
 import type { Condition, Get, KvRequest, Mutation, NamedKeyspace, Scan } from './messages.ts'
+import { commonPrefix } from './ranges.ts'
 
 type Written = Pick<Mutation, 'keyspace' | 'key' | 'indexed'>
 
@@ -60,16 +62,24 @@ export function lockedKeysOf(mutations: readonly Written[], read: readonly (Cond
     else if ('claimed' in one) {
       const names = one.isOwn ? writes : reads
       names.push(spaceOf(one.keyspace, 'values', one.index.name) + toLatin1(one.claimed))
+      // A write within one partition does not name its values in an index of fields.
+      if (one.isOwn && partitionBytesOf(one.claimed) > 0) ranges.push(keysOfPartition(one.keyspace, one.claimed))
     } else {
-      // A write does not name its entries in an index of fields, so a read of that index takes all keys of the keyspace.
+      // A write does not name its entries in an index of fields, so a read of that index takes all keys that can have one.
       if (one.index !== undefined && hashOfFields.test(one.index.name))
-        ranges.push([spaceOf(one.keyspace), spaceOf(one.keyspace) + beyondBytes])
+        ranges.push(keysOfPartition(one.keyspace, commonPrefix(one.range)))
       const { gte, lt } = one.range
       const space = one.index === undefined ? spaceOf(one.keyspace) : spaceOf(one.keyspace, 'entries', one.index.name)
       ranges.push([space + toLatin1(gte), space + (lt === undefined ? beyondBytes : toLatin1(lt))])
     }
   }
   return { writes, reads, ranges }
+}
+
+/** The keys of the partition with which an index key starts, or all keys if it has none. */
+function keysOfPartition(keyspace: NamedKeyspace | undefined, indexKey: Uint8Array): [string, string] {
+  const first = spaceOf(keyspace) + toLatin1(indexKey.subarray(0, partitionBytesOf(indexKey)))
+  return [first, first + beyondBytes]
 }
 
 function spaceOf(

@@ -1,6 +1,7 @@
 /** Key ranges over shards: which shards a range touches, and how their pages merge into key order. */
 
 import { compareKeys, keyAfter, prefixEnd } from '@orbitkv/bytes'
+import { partitionBytesOf } from '@orbitkv/codecs'
 import { type SlotMap, slotOf } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import { storeErrors } from '@orbitkv/store'
@@ -55,10 +56,11 @@ export function slotOfRange(range: KeyRange): number | undefined {
   return hasTag || isSingleKey(range) ? slotOfKey(prefix) : undefined
 }
 
-/** The slot of what a request reads, or undefined if that may be on any shard, as the entries of an index are. */
+/** The slot of what a request reads, or undefined if that may be on any shard, as the entries of an index that is not local are. */
 export function slotOfRead(read: Scan | Condition): number | undefined {
   if ('key' in read) return slotOfKey(read.key)
-  return 'range' in read && read.index === undefined ? slotOfRange(read.range) : undefined
+  if ('claimed' in read) return partitionBytesOf(read.claimed) > 0 ? slotOfKey(read.claimed) : undefined
+  return read.index === undefined || partitionBytesOf(read.range.gte) > 0 ? slotOfRange(read.range) : undefined
 }
 
 export interface Target {

@@ -1,5 +1,6 @@
 /** The key-value service of one shard. The shard host holds each reply until the data that it read has committed. */
 
+import { partitionBytesOf, partitionedCodec } from '@orbitkv/codecs'
 import { type At, type Change, gather, Loads, latest, published } from '@orbitkv/engine'
 import { type Call, routingErrors, slotCount } from '@orbitkv/routing'
 import { TimeSlice } from '@orbitkv/runtime'
@@ -21,13 +22,14 @@ import { changesOf, type Findings, vote, type Work, writeAcrossShards } from './
 import { failedOutcome, kvErrors } from './errors.ts'
 import { changesIndexes, runKeyspaceRequest } from './indexes/build.ts'
 import { indexesOf } from './indexes/entries.ts'
-import { checkFieldClaims, fieldClaimsOf, hasUniqueFields, isAdded } from './indexes/field-claims.ts'
+import { checkFieldClaims, fieldClaimsOf, hasGlobalUniqueFields, isAdded } from './indexes/field-claims.ts'
 import { runBatchSeparately, writeGroupSeparately } from './indexes/separate-writes.ts'
 import { checkWritable } from './indexes/updates.ts'
 import { accessKeyOf } from './keyspaces.ts'
 import { LaneRecord } from './lane-record.ts'
 import { lockedKeysOfRequest } from './locked-keys.ts'
 import {
+  type Claim,
   type Condition,
   dataKeyspace,
   type Get,
@@ -96,7 +98,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     const result = isEarly
       ? shard.commit().then(() => loadAndRun(shard, () => this.#admit(request, call)))
       : this.#admit(request, call)
-    for (const { key } of keysOf(request)) load.noteKey(key, 0, key.length)
+    noteLoad(load, request)
     return result
   }
 
@@ -292,14 +294,13 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     if (this.#ownsAll('all')) return false
     const { owner } = this.#shard.store
     if (request.kind === 'batch') return writesOf(request).some((write) => this.#mayClaimElsewhere(write))
-    return keysOf(request).some((key) => hasUniqueFields(owner, key))
+    return keysOf(request).some((key) => hasGlobalUniqueFields(owner, key))
   }
 
   #claimsElsewhere(write: Write): boolean {
     const { owner } = this.#shard.store
-    return (
-      this.#mayClaimElsewhere(write) && fieldClaimsOf(owner, write.mutations).some((claim) => isAdded(owner, claim))
-    )
+    const isAddedGlobally = (claim: Claim): boolean => slotOfRead(claim) === undefined && isAdded(owner, claim)
+    return this.#mayClaimElsewhere(write) && fieldClaimsOf(owner, write.mutations).some(isAddedGlobally)
   }
 
   /** Its writes may be waiting for other shards, so the request does not count as run, and no later one may start early. */
@@ -483,6 +484,16 @@ function keysOf(request: KvRequest): readonly Keyed[] {
   return requests.every((one) => one.kind === 'get') ? requests : requests.flatMap(keysOf)
 }
 
+/** A partition counts as one key, since it cannot be split either. */
+function noteLoad(load: Shard['load'], request: KvRequest): void {
+  for (const { key, keyspace } of keysOf(request))
+    load.noteKey(key, 0, (keyspace?.keyCodec === partitionedCodec && partitionBytesOf(key)) || key.length)
+  const scans = request.kind === 'scans' ? request.scans : request.kind === 'scan' ? [request.scan] : []
+  for (const { range, keyspace } of scans)
+    if (keyspace?.keyCodec === partitionedCodec && partitionBytesOf(range.gte) > 0)
+      load.noteKey(range.gte, 0, partitionBytesOf(range.gte))
+}
+
 function isGrouped(write: GroupMember): write is GroupedWrite {
   return write.op === 'write'
 }
@@ -499,7 +510,7 @@ function slotsOf(request: KvRequest): LockedSlots {
 
 function spansSlots(request: KvRequest): boolean {
   if (request.kind === 'revision') return request.slot === undefined
-  if (request.kind === 'scans') return request.at === undefined
+  if (request.kind === 'scans') return request.at === undefined && request.scans.map(slotOfRead).includes(undefined)
   return request.kind === 'scan' && request.at === undefined && slotOfRead(request.scan) === undefined
 }
 

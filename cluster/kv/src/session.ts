@@ -43,6 +43,9 @@ export interface SessionOptions extends Pick<CallOptions, 'consistency' | 'ackno
   readonly snapshot?: Position | undefined
 }
 
+/** How long a lenient request waits for a shard that is down. */
+const lenientWaitMs = 200
+
 type TimedTarget = Target & Pick<CallOptions, 'timeoutMs'>
 
 export class KvSession {
@@ -81,10 +84,10 @@ export class KvSession {
     return result
   }
 
-  /** Sends the request to every shard, each with its own records. */
-  keyspace(request: KeyspaceRequest): Promise<KeyspaceState[]> {
-    return this.#router.withSlotMap((map, timeoutMs) => {
-      const send = (target: Target): Promise<KeyspaceState> => {
+  /** Sends the request to every shard, each with its own records. If `isLenient`, a shard that is down answers undefined. */
+  keyspace(request: KeyspaceRequest, isLenient = false): Promise<(KeyspaceState | undefined)[]> {
+    return this.#router.withSlotMap((map, leftMs) => {
+      const send = (target: Target, timeoutMs: number): Promise<KeyspaceState> => {
         const own =
           'records' in request
             ? { ...request, records: request.records.filter(({ key }) => map.shardOfKey(key) === target.shard) }
@@ -92,7 +95,12 @@ export class KvSession {
         const isRead = own.action === 'check' || (own.action === 'describe' && own.valueCodec === undefined)
         return isRead ? this.#read({ ...target, timeoutMs }, own) : this.#callLeader({ ...target, timeoutMs }, own)
       }
-      return Promise.all(targetsOf(map, undefined).map(send))
+      const sendLeniently = (target: Target): Promise<KeyspaceState | undefined> =>
+        send(target, Math.min(leftMs, lenientWaitMs)).catch((error) => {
+          if (!hasCode(error, 'routing.unavailable') && !hasCode(error, 'routing.timeout')) throw error
+          return this.#router.down.has(target.shard) ? undefined : send(target, leftMs)
+        })
+      return Promise.all(targetsOf(map, undefined).map((to) => (isLenient ? sendLeniently(to) : send(to, leftMs))))
     }, this.#options.timeoutMs)
   }
 
@@ -186,11 +194,14 @@ export class KvSession {
     return { snapshot: token, result }
   }
 
-  /** Runs short scans with one call for each shard. Each has its own outcome. */
+  /** Runs short scans with one call for each shard that they need. Each has its own outcome. */
   async scanEach(scans: readonly Scan[]): Promise<Outcome<Page>[]> {
-    const read = (to: TimedTarget) =>
-      this.#read<Outcome<Page>[]>(to, { kind: 'scans', scans, at: this.#snapshotOf(to) })
+    const read = (to: TimedTarget, own = scans) =>
+      this.#read<Outcome<Page>[]>(to, { kind: 'scans', scans: own, at: this.#snapshotOf(to) })
+    const slots = scans.map(slotOfRead)
+    if (slots.every((slot) => slot !== undefined)) return this.#onceUp(slots, () => this.#perShard(scans, slots, read))
     const byShard = await this.#onShards(undefined, read)
+    if (byShard.length === 1) return byShard[0]
     return scans.map((scan, at) => {
       const outcomes = byShard.map((own) => own[at])
       const pages = outcomes.flatMap((outcome) => ('value' in outcome ? outcome.value : []))

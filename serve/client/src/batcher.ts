@@ -25,6 +25,8 @@ export interface Sending<Result> {
   readonly decode?: ((result: never) => Result) | undefined
   /** See `Caller.alone`. */
   readonly alone?: (() => Promise<Result>) | undefined
+  /** Of a scan that needs only one shard. */
+  readonly slot?: number | undefined
   /** Default: the bytes of its key and value. */
   readonly weight?: number
   /** Of an atomic write: the turn that it follows, and the keys whose later writes follow it. Without them, it is in its turn. */
@@ -36,7 +38,7 @@ export interface Sending<Result> {
 
 type Options = ReadOptions & WriteOptions & { readonly at?: unknown; readonly durability?: unknown }
 
-/** The batches being filled for one set of options, indexed by slot range (see `Nodes.rangeOf`). */
+/** The batches being filled for one set of options, for all shards and then by slot range (see `Nodes.rangeOf`). */
 interface Group {
   readonly options: BatchOptions
   readonly batches: (BatchTurn | undefined)[]
@@ -116,7 +118,9 @@ export class Batcher {
       const hash = kind === 'write' && write === undefined ? hashOf(keyspace, key) : undefined
       const { decode, alone, weight = key.length + (value?.length ?? 0) } = sending
       const last = hash === undefined ? sending.last : this.#turns.last.get(hash)
-      const turn = this.#turnFor(group, write?.operations[0].key ?? key, weight, last, sending.isFirst)
+      const first = write?.operations[0].key ?? key
+      const slot = op === 'scan' ? sending.slot : transport.nodes.hasShards ? slotOfKey(first) : 0
+      const turn = this.#turnFor(group, slot, weight, last, sending.isFirst)
       const { batch } = turn
       const caller: Caller = { operation, resolve, reject, decode, alone, signal }
       assert(batch.size === 0 || turn.weight !== Infinity, 'a sent batch is full')
@@ -156,14 +160,18 @@ export class Batcher {
     return group
   }
 
-  #turnFor(group: Group, key: Bytes, weight: number, last: Followed | undefined, isFirst = false): BatchTurn {
+  #turnFor(
+    group: Group,
+    slot: number | undefined,
+    weight: number,
+    last: Followed | undefined,
+    isFirst = false,
+  ): BatchTurn {
     const { options, batches } = group
     if (last instanceof BatchTurn && last.hasRoom(weight) && sharedOptionsOf(last.group) === sharedOptionsOf(group)) {
       if (last.isFollower || last.group.options.timeoutMs === options.timeoutMs) return last
     }
-    const { nodes } = this.#transport
-    const slot = options.kind === 'scan' ? undefined : nodes.hasShards ? slotOfKey(key) : 0
-    const range = nodes.rangeOf(slot ?? 0)
+    const range = slot === undefined ? 0 : 1 + this.#transport.nodes.rangeOf(slot)
     const open = last === undefined ? batches[range] : last.followers?.[range + sharedOptionsOf(group)]
     if (!isFirst && open?.hasRoom(weight)) return open
     // A full request of scans leaves at once, so that the server reads it while this client decodes other pages.

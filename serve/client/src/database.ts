@@ -8,9 +8,9 @@ import type { Client } from './types.ts'
 export function databaseOf(given: Client, close: () => Promise<void>): OrbitDatabase {
   const client = given as RemoteClient
   return sealed<Omit<OrbitDatabase, '~sealed'>, 'database'>({
-    keyspace: <Value, Key, IndexName extends string, Input, Indexes>(
+    keyspace: <Value, Key, IndexName extends string, Input, Indexes, Partitioned extends boolean>(
       name: string,
-      options?: OrbitKeyspaceOptions<Value, Key, IndexName, Input, Indexes>,
+      options?: OrbitKeyspaceOptions<Value, Key, IndexName, Input, Indexes, Partitioned>,
     ) => {
       const keyspace: OrbitKeyspace<Value, Key> = client.keyspace<Key, Value>(name, options)
       // A write takes the input of the schema, which the keyspace validates. The types of index keys only narrow the calls.

@@ -1,6 +1,6 @@
 /** What a client has declared of one typed keyspace. The code that uses its indexes is loaded on first use. */
 
-import { checkValueCodec, type KeyspaceDefinition } from '@orbitkv/store/typed-rules'
+import { checkValueCodec, type KeyspaceDefinition, partitionedCodec } from '@orbitkv/store/typed-rules'
 import type { NamedKeyspace } from './encoding.ts'
 import { describeMsMax } from './limits.ts'
 import type { Description } from './queries/remote-indexes.ts'
@@ -30,6 +30,11 @@ export class Declaration {
     this.keyspace = keyspace
   }
 
+  /** The request for the description that calls wait for. Those of one partition must not wait for a shard that is down. */
+  get describing(): object {
+    return { action: 'describe', isLenient: this.keyspace.keyCodec === partitionedCodec || undefined }
+  }
+
   /** Asks every shard to describe the keyspace, or to act on its indexes. */
   async send(request: object, options: ReadOptions): Promise<Description> {
     const body = { ...request, keyspace: this.keyspace }
@@ -45,7 +50,7 @@ export class Declaration {
     if (known?.refusal) throw known.refusal
     if (known && !known.isUnanswered && (known.isWriting || !isWriting)) return known.running
     const comparison: Comparison = { isWriting }
-    const request = { action: 'describe', valueCodec: isWriting ? name : undefined }
+    const request = { ...this.describing, valueCodec: isWriting ? name : undefined }
     const running = this.send(request, { timeout: describeMsMax })
       .then(
         ({ shards }) => {

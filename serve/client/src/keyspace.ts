@@ -9,7 +9,6 @@ import {
   encodedBounds,
   encodedValue,
   encodedWatch,
-  isBuiltIn,
   type KeepExpiryOption,
   type KeyspaceDefinition,
   type KeyspaceEntry,
@@ -25,7 +24,6 @@ import { AtomicBatch } from './atomic-batch.ts'
 import { Declaration } from './declaration.ts'
 import {
   bytesFrom,
-  checkExpiry,
   checkInteger,
   checkNames,
   checkOptions,
@@ -51,7 +49,6 @@ import type {
   TypedRange,
   TypedWatchOptions,
 } from './keyspace-types.ts'
-import { revisionWeight } from './limits.ts'
 import type { IndexReader, LoadQueries } from './queries/index.ts'
 import type { Merged, QueuedMerge } from './queries/merges.ts'
 import type { RemoteTransaction } from './queries/transaction.ts'
@@ -311,40 +308,12 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   }
 
   async increment(key: Key, by?: Value & (number | bigint), options: MergeOptions = {}): Promise<Value> {
-    const { transport, batcher, turns } = this.#remote
-    const { value: codec, schema } = this.codecs
-    // A merge runs only once the queries have loaded.
+    const { loadQueries, codecs } = this
+    // A merge runs only once the queries have loaded, and takes its turn meanwhile.
     const add = (value: Value | undefined): Value =>
-      this.loadQueries.loaded!.sumOf(this.name, codec, key, value, by) as Value
-    const step = by === undefined ? '' : typeof by === 'bigint' ? `${by}n` : Number.isFinite(by) ? `${by}` : undefined
-    const isPlain = isBuiltIn(codec) && schema === undefined && !this.declaration.isIndexed
-    const merge = this.#mergeOf(key, add, options)
-    // Behind a merge, which may be giving way, it would hold up the commit of the transaction.
-    const isFree = turns.last.get(hashOf(this.#keyspace, merge.bytes))?.kind !== 'merge'
-    if (
-      isPlain &&
-      step !== undefined &&
-      step.length < 32 &&
-      transport.hasRoom &&
-      isFree &&
-      this.codecChecked(true) === undefined
-    ) {
-      const { ttl, lease } = options
-      if (ttl !== undefined) checkExpiry({ ttl })
-      const value = `${codec.name} ${step}`
-      const operation = { op: 'increment', keyspace: this.#keyspace, key: merge.bytes, value, ttl, lease } as const
-      const sending = { alone: () => this.#merge(merge, options), weight: revisionWeight }
-      const added = await batcher.run<PackedOutcome | Merged>(operation, options, sending)
-      if ('value' in added) return added.value as Value
-      const { found, failedCondition, isContested } = added
-      const queries = this.loadQueries.loaded ?? (await this.loadQueries())
-      // The shard has computed the same from this value, so this throws the reason of a refusal.
-      const sum = add(found ? this.decodeValue(key, found.value) : undefined)
-      if (isContested) await queries.giveWayInTurn(this.#remote, operation, options)
-      if (failedCondition < 0) return sum
-      this.encodeValue(key, sum)
-    }
-    return (await this.merge(key, add, options)) as Value
+      loadQueries.loaded!.sumOf(this.name, codecs.value, key, value, by) as Value
+    const adding = loadQueries.loaded?.increment(this.#mergeOf(key, add, options), by)
+    return ((adding && (await adding)) ?? (await this.merge(key, add, options))) as Value
   }
 
   watch(options: TypedWatchOptions<Key> = {}): Watch<TypedChange<Key, Value>> {

@@ -12,6 +12,7 @@ import { checkBytes, checkInteger, checkNames, type NamedKeyspace, toBytes } fro
 import { clientErrors } from './errors.ts'
 import type { KeyTurns } from './key-turns.ts'
 import { batchWeightMax, scanEntriesMax, searchesMax } from './limits.ts'
+import { slotOfRange } from './nodes.ts'
 import type { Transport } from './transport.ts'
 import type {
   ApiCall,
@@ -189,10 +190,11 @@ export function readPage<Result>(
   checkInteger('limit', limit, 1, scanEntriesMax)
   if (cursor !== undefined && (typeof cursor !== 'string' || cursor === ''))
     throw clientErrors.bad_argument({ name: 'cursor', expected: 'that of the previous page' })
-  // Scans that share a request go to every shard, which a range of one hash tag need not depend on.
-  const isShared = !takesSnapshot && cursor === undefined && (index !== undefined || !transport.nodes.hasShards)
+  const slot = transport.nodes.hasShards ? slotOfRange(options) : 0
+  // Scans without a slot that share a request go to every shard, which a range of one hash tag need not depend on.
+  const isShared = !takesSnapshot && cursor === undefined && (index ?? slot) !== undefined
   const weight = isShared ? (limit * batchWeightMax) / sharedScanEntriesMax : Infinity
-  return batcher.run(operation, options, { snapshot, weight })
+  return batcher.run(operation, options, { snapshot, weight, slot })
 }
 
 /** The batcher copies each key and value out of its reply, so none is in shared memory. */

@@ -19,7 +19,12 @@ export interface Codec<Value> {
    * none.
    */
   readonly prefixEnd?: (prefix: Uint8Array) => Uint8Array | undefined
+  /** Of `tuple`, the form that a partitioned keyspace stores. */
+  readonly partitioned?: Codec<Value>
 }
+
+/** The name of the key codec of a partitioned keyspace. */
+export const partitionedCodec = 'partitioned tuple'
 
 /** The `encode` functions that refuse by themselves what their codec would not restore, and those codecs. */
 export const exactEncoders: WeakSet<object> = /* @__PURE__ */ new WeakSet()

@@ -6,7 +6,7 @@
  */
 
 import { encodeText, fromLatin1, toBase64, toLatin1 } from '@orbitkv/bytes/portable'
-import { type Codec, cannotEncode } from './codec.ts'
+import { type Codec, cannotEncode, partitionedCodec } from './codec.ts'
 import { isBuffer, textAt, typeOf } from './text.ts'
 
 type AnyCodec = Codec<unknown> | undefined
@@ -58,7 +58,7 @@ export function fromTyped(codec: AnyCodec, text: string): Uint8Array {
     return fromReadable(codec, text)
   if (codec.name === 'utf8') return encode(codec, text)
   if (codec.name === 'bytes') return encodeText(text)
-  if (codec.name === 'tuple') {
+  if (codec.name === 'tuple' || codec.name === partitionedCodec) {
     const isJson = /^(?:["{]|(?:true|false|null|-?(?:0|[1-9]\d{0,14})(?:\.\d+)?)$)/.test(text)
     return fromReadable(codec, text.trimStart()[0] === '[' ? text : `[${isJson ? text : JSON.stringify(text)}]`)
   }

@@ -17,10 +17,11 @@
  */
 
 import { isBytes } from '@orbitkv/base'
-import { encodeText, fromLatin1 } from '@orbitkv/bytes/portable'
+import { encodeText } from '@orbitkv/bytes/portable'
 import { type Codec, cannotDecode, cannotEncode, exact } from './codec.ts'
 import { float64, floatBytes } from './numbers.ts'
-import { assertWellFormed, textAt } from './text.ts'
+import { inPartitions } from './partitions.ts'
+import { assertWellFormed, bytes as bytesCodec, textAt } from './text.ts'
 import * as code from './tuple-format.ts'
 import { bigintBytesMax, depthMax } from './tuple-format.ts'
 
@@ -42,13 +43,13 @@ export function encodeTuple(elements: readonly TupleElement[]): Uint8Array {
 
 /** A codec for tuples of a given type, such as `tuple<[country: string, age: number]>()`. */
 export function tuple<Elements extends readonly TupleElement[]>(): Codec<Elements> {
-  return exact<Elements>({
-    name: 'tuple',
-    encode: encodeTuple,
-    decode: decodeTuple as unknown as Codec<Elements>['decode'],
-    prefixEnd: tuplesEnd,
-  })
+  return exact({ ...plain, partitioned: partitionedTuple }) as Codec<unknown> as Codec<Elements>
 }
+
+const plain = { name: 'tuple', encode: encodeTuple, decode: decodeTuple, prefixEnd: tuplesEnd }
+
+/** The codec of the keys of a partitioned keyspace, and of the keys of its indexes within a partition. */
+export const partitionedTuple: ReturnType<typeof inPartitions> = /* @__PURE__ */ inPartitions(plain)
 
 /** The exclusive upper bound of all tuples that start with an encoded tuple. */
 export function tuplesEnd(begin: Uint8Array): Uint8Array {
@@ -75,17 +76,32 @@ function writeElement(element: TupleElement, depth: number): void {
   else if (typeof element === 'boolean') writeByte(element ? code.ofTrue : code.ofFalse)
   else if (typeof element === 'number') writeNumber(element)
   else if (typeof element === 'bigint') writeBigint(element)
-  else if (typeof element === 'string') {
-    assertWellFormed('tuple', element)
-    // For a short ASCII text, `TextEncoder` would cost more than all the rest of a tuple.
-    writeEscaped(code.text, /^[ -~]{0,64}$/.test(element) ? fromLatin1(element) : encodeText(element))
-  } else if (isBytes(element)) writeEscaped(code.bytes, element)
+  else if (typeof element === 'string') writeText(element)
+  else if (isBytes(element)) writeEscaped(code.bytes, element)
   else if (Array.isArray(element)) {
     if (depth === depthMax) throw cannotEncode('tuple', `at most ${depthMax} levels of nesting`, element)
     writeByte(code.tuple)
     for (const inner of element as readonly TupleElement[]) writeElement(inner, depth + 1)
     writeByte(code.end)
   } else throw cannotEncode('tuple', expected, element)
+}
+
+/** For a short ASCII text, `TextEncoder` would cost more than all the rest of a tuple. */
+function writeText(text: string): void {
+  reserve(text.length + 2)
+  let end = targetEnd
+  target[end++] = code.text
+  for (let i = 0; i < text.length; i++) {
+    const unit = text.charCodeAt(i)
+    if (unit === 0 || unit > 0x7f) {
+      assertWellFormed('tuple', text)
+      writeEscaped(code.text, encodeText(text))
+      return
+    }
+    target[end++] = unit
+  }
+  target[end++] = code.end
+  targetEnd = end
 }
 
 function writeNumber(value: number): void {
@@ -156,12 +172,10 @@ function readElement(source: Uint8Array, depth: number): TupleElement {
       return -readBigint(source, 0xff)
     case code.positive:
       return readBigint(source, 0)
-    case code.text: {
-      const bytes = readEscaped(source)
-      return textAt(bytes, 0, bytes.length)
-    }
+    case code.text:
+      return readEscaped(source, textAt)
     case code.bytes:
-      return readEscaped(source)
+      return readEscaped(source, bytesCodec.decode)
     case code.tuple:
       return readTuple(source, depth)
     default:
@@ -199,8 +213,8 @@ function readBigint(source: Uint8Array, flip: number): bigint {
   return bytes === 0 ? 0n : BigInt(`0x${digits}`)
 }
 
-/** Returns an unescaped copy of the bytes up to the terminating zero. */
-function readEscaped(source: Uint8Array): Uint8Array {
+/** Decodes the unescaped bytes up to the terminating zero. */
+function readEscaped<Value>(source: Uint8Array, decode: Codec<Value>['decode']): Value {
   const start = at
   let end = start
   let hasZeros = false
@@ -212,11 +226,10 @@ function readEscaped(source: Uint8Array): Uint8Array {
     end += 2
   }
   at = end + 1
-  // On a Buffer, `source.slice` would return a view instead of a copy.
-  const bytes: Uint8Array = Uint8Array.prototype.slice.call(source, start, end)
-  if (!hasZeros) return bytes
+  if (!hasZeros) return decode(source, start, end - start)
+  const bytes = bytesCodec.decode(source, start, end - start)
   // `filter` would take over ten times as long.
   let to = 0
   for (let from = 0; from < bytes.length; from += bytes[from] ? 1 : 2) bytes[to++] = bytes[from]
-  return bytes.slice(0, to)
+  return decode(bytes, 0, to)
 }

@@ -46,7 +46,7 @@ export const storeErrors = defineErrors('store', {
   },
   keyspace_codec: {
     retry: 'no',
-    text: 'keyspace {keyspace} uses the key codec {found}, not {asked}; use that codec or another name',
+    text: 'keyspace {keyspace} uses the key codec {found}, not {asked}; declare `key` and `partitioned` as its first writer did, or use another name',
   },
   directory_damaged: {
     retry: 'no',

@@ -15,9 +15,9 @@ export const optionNames = {
   typedExpiry: ['ttl', 'lease', 'keepExpiry'],
   bounds: ['gt', 'gte', 'lt', 'lte'],
   range: ['gt', 'gte', 'lt', 'lte', 'prefix', 'reverse', 'limit'],
-  keyspace: ['key', 'value', 'schema', 'indexes'],
-  index: ['by', 'unique', 'version', 'multiEntry'],
-  fields: ['fields', 'unique', 'ignoreCase', 'multiEntry'],
+  keyspace: ['key', 'value', 'schema', 'indexes', 'partitioned'],
+  index: ['by', 'unique', 'version', 'multiEntry', 'global'],
+  fields: ['fields', 'unique', 'ignoreCase', 'multiEntry', 'global'],
 } as const
 
 /** Leaving one of these out selects more keys, or drops a condition. So does the `key` of a watch. */
@@ -28,6 +28,8 @@ const flagNames = [
   'reverse',
   'ifAbsent',
   'keepExpiry',
+  'partitioned',
+  'global',
   'keysOnly',
   'readOnly',
   'unique',

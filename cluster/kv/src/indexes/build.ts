@@ -10,6 +10,7 @@
 
 import { OrbitError } from '@orbitkv/base'
 import { equalBytes } from '@orbitkv/bytes'
+import { partitionedCodec } from '@orbitkv/codecs'
 import { type Change, gather, Loads } from '@orbitkv/engine'
 import { clusterVersions, toPlainError } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
@@ -29,6 +30,7 @@ import { checkCreatable, keyspaceToRead } from '../keyspaces.ts'
 import type { IndexedRecord, KeyspaceRequest, KeyspaceState, NamedKeyspace } from '../messages.ts'
 import { append } from '../writes.ts'
 import { findIndex, indexesOf, outdated } from './entries.ts'
+import { checkPartition } from './updates.ts'
 
 export const indexesMax = 64
 
@@ -50,12 +52,7 @@ export function runKeyspaceRequest(
         keyspacesOf(owner).noteValueCodec(create(owner, keyspace), request.valueCodec)
       return describe(owner, keyspace)
     case 'declare':
-      if (router.clusterVersion < clusterVersions.fieldIndexes && request.indexes.some(({ fields }) => fields))
-        throw kvErrors.needs_upgrade({
-          what: 'an index of fields',
-          needed: clusterVersions.fieldIndexes,
-          found: router.clusterVersion,
-        })
+      if (router.clusterVersion < clusterVersions.fieldIndexes) checkReleased(request, router.clusterVersion)
       declare(owner, request)
       return describe(owner, keyspace)
     case 'check':
@@ -77,6 +74,14 @@ export function runKeyspaceRequest(
   }
 }
 
+/** Refuses the indexes that the nodes of the last release cannot maintain. */
+function checkReleased({ keyspace, indexes }: Action<'declare'>, found: number): void {
+  const isPartitioned = keyspace.keyCodec === partitionedCodec
+  if (!isPartitioned && !indexes.some(({ fields }) => fields)) return
+  const what = isPartitioned ? 'an index of a partitioned keyspace' : 'an index of fields'
+  throw kvErrors.needs_upgrade({ what, needed: clusterVersions.fieldIndexes, found })
+}
+
 function create(owner: ShardOwner, keyspace: NamedKeyspace): ReturnType<ReturnType<typeof keyspacesOf>['open']> {
   checkCreatable(owner, keyspace)
   Loads.forbidRestart()
@@ -91,11 +96,12 @@ function describe(owner: ShardOwner, { name }: NamedKeyspace): KeyspaceState {
   const indexes = keyspace?.indexes.filter(isStored) ?? []
   return {
     valueCodec: keyspace?.record.valueCodec,
-    dropped: Array.from(keyspace?.dropped.values() ?? [], ({ name, version, unique, multiEntry }) => ({
+    dropped: Array.from(keyspace?.dropped.values() ?? [], ({ name, version, unique, multiEntry, global }) => ({
       name,
       version,
       unique,
       multiEntry,
+      global,
     })),
     indexes: indexes.map(
       ({ record: { id: _id, of: _of, cursor: _cursor, builtAt, ...rest }, isRebuilding, failure }) => ({
@@ -171,6 +177,7 @@ function missingEntries(owner: ShardOwner, index: StoreIndex, records: readonly 
     const record = owner.get(of, key, 0, key.length)
     if (record?.revision !== revision) return []
     const { createRevision } = record
+    for (const indexKey of indexKeys) checkPartition(index, key, indexKey)
     return indexKeys
       .map((indexKey) => indexEntry(indexKey, key))
       .filter((entry) => (owner.get(id, entry, 0, entry.length)?.revision ?? -1) < createRevision)

@@ -1,7 +1,8 @@
 /**
  * Keeps an index of fields unique. A writer need not know the index, so the shard of its first key derives the claims.
  *
- * 1. A write that adds no unique value runs on its own shard. So does every write while there is only one shard.
+ * 1. A write that adds no unique value, or only those of local indexes, runs on its own shard. So does every write while there
+ *    is only one shard.
  * 2. Any other claims all its values on every shard, as a client's write does for an index with a function.
  * 3. The claims follow the write's own conditions. A refusal is recorded as a failed condition, so a delayed copy fails too.
  */
@@ -24,6 +25,11 @@ function isUniqueOfFields({ record }: StoreIndex): boolean {
 
 export function hasUniqueFields(owner: ShardOwner, { keyspace }: Keyed): boolean {
   return keyspace !== undefined && indexesOf(owner, keyspace).some(isUniqueOfFields)
+}
+
+/** Whether another shard may hold a unique value of the key's record. */
+export function hasGlobalUniqueFields(owner: ShardOwner, { keyspace }: Keyed): boolean {
+  return keyspace !== undefined && indexesOf(owner, keyspace).some((one) => isUniqueOfFields(one) && !one.isLocal)
 }
 
 /** A text that changes with the unique indexes of fields that a write is subject to. */

@@ -16,7 +16,7 @@ import { receiptOf } from '../receipt.ts'
 import { outOfOrder } from '../run-order.ts'
 import { KvSession } from '../session.ts'
 import { following } from '../write-group.ts'
-import { hasUniqueFields } from './field-claims.ts'
+import { hasGlobalUniqueFields } from './field-claims.ts'
 import { hashOf } from './updates.ts'
 
 const refused = { revision: 0, deleted: 0, failedCondition: 0 }
@@ -43,7 +43,11 @@ export function writeGroupSeparately(
   let mayRun = isInOrder || Boolean(recorded?.size)
   const items = writes.map((write): Item => {
     const keys = write.op === 'write' ? write.mutations : [write]
-    if (write.op === 'increment' || recorded?.has(write.index) || !keys.some((key) => hasUniqueFields(owner, key)))
+    if (
+      write.op === 'increment' ||
+      recorded?.has(write.index) ||
+      !keys.some((key) => hasGlobalUniqueFields(owner, key))
+    )
       return { keys, run: undefined }
     const idempotency = lane && { ...lane, key: `${lane.key} ${lane.sequence} ${write.index}` }
     const alone: Write = { kind: 'write', ...partsOf(write), idempotency }
@@ -79,7 +83,7 @@ export function runBatchSeparately(shard: Shard, requests: readonly (Get | Write
     if (request.kind === 'get') return { keys: [request], run: undefined }
     const run = (): Promise<Outcome> => session.write(request).then((value) => ({ value }), failedOutcome)
     const keys = request.mutations
-    return { keys, run: keys.some((key) => hasUniqueFields(shard.store.owner, key)) ? run : undefined }
+    return { keys, run: keys.some((key) => hasGlobalUniqueFields(shard.store.owner, key)) ? run : undefined }
   })
   return inWaves(items, (positions) => session.batch(positions.map((at) => requests[at])))
 }

@@ -6,10 +6,20 @@
  */
 
 import { shortText } from '@orbitkv/base/text'
+import { equalBytes } from '@orbitkv/bytes'
 import { toBase64, toLatin1 } from '@orbitkv/bytes/portable'
+import { partitionBytesOf } from '@orbitkv/codecs'
 import { engineErrors } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
-import { entriesWith, entryBytesMax, isSameIndex, keysWithout, type ShardOwner, storeErrors } from '@orbitkv/store'
+import {
+  entriesWith,
+  entryBytesMax,
+  isSameIndex,
+  keysWithout,
+  type ShardOwner,
+  type StoreIndex,
+  storeErrors,
+} from '@orbitkv/store'
 import { kvErrors } from '../errors.ts'
 import { checkCreatable } from '../keyspaces.ts'
 import type { Claim, Keyed, Mutation, Write, WriteResult } from '../messages.ts'
@@ -33,8 +43,9 @@ export function checkWritable(owner: ShardOwner, mutation: Mutation): void {
   if (indexed === undefined) return
   for (const update of indexed.updates) {
     const index = findIndex(owner, keyspace, update)
-    if (!isSameIndex(index.record, update)) throw outdated(index)
+    if (!isSameIndex(index.record, { ...update, global: index.record.global })) throw outdated(index)
     for (const indexKey of [...update.before, ...update.after]) {
+      checkPartition(index, key, indexKey)
       const bytes = indexKey.length + 1 + key.length
       if (bytes > entryBytesMax) throw engineErrors.key_too_large({ bytes, max: entryBytesMax })
     }
@@ -42,6 +53,12 @@ export function checkWritable(owner: ShardOwner, mutation: Mutation): void {
   if ((findRecord(owner, mutation)?.revision ?? 0) !== indexed.replaces) {
     throw kvErrors.stale_entries({ keyspace: keyspace.name, key: Buffer.from(key).toString('base64') })
   }
+}
+
+/** An index key starts with the partition of its record exactly if the index is local. */
+export function checkPartition(index: StoreIndex, key: Uint8Array, indexKey: Uint8Array): void {
+  const own = key.subarray(0, index.isLocal ? partitionBytesOf(key) : 0)
+  if (!equalBytes(own, indexKey.subarray(0, partitionBytesOf(indexKey)))) throw outdated(index)
 }
 
 /** Adds the write's claims to its conditions. Throws `store.not_unique` if two of its own records collide. */

@@ -129,7 +129,7 @@ export function withEntries(
     const updates = indexes.computed.map((index) => {
       const before = old ? index.storedKeysOf(key, old.value) : []
       const after = value ? index.keysOf(key, value) : []
-      hasClaims ||= index.identity.unique && mayAddKeys(before, after)
+      hasClaims ||= index.identity.unique && !index.isLocal && mayAddKeys(before, after)
       for (const indexKey of [...before, ...after]) indexWeight += partWeight + indexKey.length
       return { ...index.identity, before, after }
     })

@@ -9,7 +9,6 @@ import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { merged } from '@orbitkv/store/typed-queries'
 import { type AtomicWrite, type Condition, sendAlone, sendShared, sharedWeightOf } from '../atomic-write.ts'
 import { bytesFrom, deleteOperation, putOperation, type Replaced, toLatin1 } from '../encoding.ts'
-import { hashOf } from '../key-turns.ts'
 import type { RemoteKeyspace } from '../keyspace.ts'
 import type { MergeOptions } from '../keyspace-types.ts'
 import { batchWeightMax, queuedMax } from '../limits.ts'
@@ -159,7 +158,7 @@ function stepOf(queued: QueuedMerge, replaced: Replaced, intent: AtomicWrite['in
 }
 
 /** Waits while a transaction tries to win a key that this client has merged. See contests.ts in @orbitkv/kv. */
-async function giveWay(
+export async function giveWay(
   remote: Remote,
   { keyspace, key }: Pick<Condition, 'keyspace' | 'key'>,
   { timeout, signal }: CallOptions,
@@ -167,13 +166,4 @@ async function giveWay(
   const write: AtomicWrite = { intent: 'merge', conditions: [{ op: 'get', keyspace, key }], operations: [] }
   // The merge has taken effect, whatever becomes of this request.
   await sendAlone(remote, write, { timeout, signal }).catch(() => {})
-}
-
-/** Gives way after an increment. It takes a merge's turn, so that the later increments of the key pause too. */
-export async function giveWayInTurn(remote: Remote, increment: Condition, options: CallOptions): Promise<void> {
-  const { transport, turns } = remote
-  const hash = hashOf(increment.keyspace, increment.key)
-  if (turns.last.get(hash)?.kind === 'merge') return
-  const pause = (): Promise<void> => giveWay(remote, increment, options)
-  await turns.run('merge', [hash], pause, {}, transport.timeoutOf(options)).catch(() => {})
 }

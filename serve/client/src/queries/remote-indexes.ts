@@ -42,6 +42,8 @@ interface StoredIndex extends IndexIdentity {
 /** The reply of `/v1/keyspace`. It has no shards for a user who may not read the whole keyspace. */
 export interface Description {
   readonly mayChange: boolean
+  /** Whether it leaves out shards that are down. */
+  readonly isPartial?: boolean
   readonly shards: readonly {
     readonly valueCodec?: string
     readonly indexes?: readonly StoredIndex[]
@@ -170,7 +172,7 @@ export class RemoteIndexes {
     const name = `${needed} ${unseen}`
     const done =
       this.#prepared.get(name) ??
-      this.#create(needed, { timeout, consistency }).catch((error) => {
+      this.#create(needed, { timeout, consistency }, this.declaration.describing).catch((error) => {
         this.#prepared.delete(name)
         throw error
       })
@@ -190,7 +192,7 @@ export class RemoteIndexes {
       if (waitMs > 0) onProgress?.({ records: copies.reduce((sum, copy) => sum + (copy?.scanned ?? 0), 0) })
       if (copies.every((copy) => copy?.isBuilt !== false)) {
         // Each shard has compared only its own records.
-        if (!identity.unique || copies.length < 2 || copies.every((copy) => copy?.isChecked)) return
+        if (!identity.unique || index.isLocal || copies.length < 2 || copies.every((copy) => copy?.isChecked)) return
         await this.#assertUnique(index)
         if (mayChange) await this.#send({ action: 'finish', index: referenceOf(index) })
         return
@@ -274,8 +276,15 @@ export class RemoteIndexes {
   }
 
   /** Creates the indexes whose ids are needed, and any other new ones. It starts the builds of all that exist. */
-  async #create(needed: readonly string[], options: ReadOptions): Promise<Description> {
-    let description = await this.#send({ action: 'describe' }, options)
+  async #create(
+    needed: readonly string[],
+    options: ReadOptions,
+    request: object = { action: 'describe' },
+  ): Promise<Description> {
+    let description = await this.#send(request, options)
+    // The shards that are down may lack an index, if an earlier declaration was interrupted.
+    if (description.isPartial && description.shards.length > 0) this.#create(needed, strong).catch(() => {})
+    else if (description.isPartial) return this.#create(needed, options)
     const { mayChange, shards } = description
     this.#mayReadAll = shards.length > 0
     const indexes = this.all

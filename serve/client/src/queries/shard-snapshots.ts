@@ -2,6 +2,7 @@
 
 import { assert, hasCode, Mutex } from '@orbitkv/base'
 import { slotCount, slotOf } from '@orbitkv/routing/slots'
+import { partitionBytesOf } from '@orbitkv/store/typed-queries'
 import type { PackedEntry, PackedSnapshotRead } from '@orbitkv/wire'
 import type { NamedKeyspace } from '../encoding.ts'
 import { optionalSnapshotMs } from '../limits.ts'
@@ -10,6 +11,16 @@ import type { CallOptions, Query, ReadOptions } from '../types.ts'
 
 /** A read that takes a snapshot. */
 type FirstRead<Result> = () => Promise<PackedSnapshotRead<Result>>
+
+type Interval = { readonly gte: Uint8Array; readonly lt?: Uint8Array | undefined }
+
+/** The slot of a range whose bounds start with the same partition. */
+function slotOfPartition({ gte, lt }: Interval): number | undefined {
+  const bytes = partitionBytesOf(gte)
+  // Empty braces are no hash tag.
+  const isShared = bytes > 2 && gte.subarray(0, bytes).every((byte, at) => byte === lt?.[at])
+  return isShared ? slotOf(gte, 0, bytes) : undefined
+}
 
 export class ShardSnapshots {
   readonly #remote: Remote
@@ -64,9 +75,11 @@ export class ShardSnapshots {
   }
 
   /** Takes any snapshots that a range still needs. Resolves to the result of `read`, if that has taken them. */
-  async ofRange<Result>(bounds: Query, read: FirstRead<Result>): Promise<Result | undefined> {
-    this.#hasReadRange = true
-    return (await this.#extend(undefined, bounds, read))?.result
+  async ofRange<Result>(bounds: Interval, read: FirstRead<Result>): Promise<Result | undefined> {
+    const slot = slotOfPartition(bounds)
+    if (slot === undefined) this.#hasReadRange = true
+    else this.#slotsRead.add(slot)
+    return (await this.#extend(slot, bounds, read))?.result
   }
 
   /** The token of the snapshots so far. */

@@ -1,6 +1,7 @@
 /** The ranges of a transaction. Each reads the snapshot, adds the transaction's own writes, and becomes a condition of the commit. */
 
 import { prefixEnd } from '@orbitkv/bytes/portable'
+import { partitionBytesOf } from '@orbitkv/store/typed-queries'
 import { checkInteger, checkNames, fromLatin1, refuseOption, toBytes } from '../encoding.ts'
 import { pageEntriesMax } from '../limits.ts'
 import { RemoteReader, readPage } from '../reader.ts'
@@ -41,8 +42,9 @@ export async function* storedIn(
   const { remote, snapshots } = execution
   const { timeout, signal } = execution.options
   const call = { ...options, timeout, signal }
-  // The entries of an index are on every shard, whatever hash tag their bytes may seem to have.
-  const first = await snapshots.ofRange<Page<ReadBytes>>(index ? { gte: '' } : whole, () => {
+  // Outside a partition, the entries of an index are on every shard, whatever hash tag their bytes may seem to have.
+  const bounds = index && partitionBytesOf(whole.gte) === 0 ? { gte: fromLatin1('') } : whole
+  const first = await snapshots.ofRange<Page<ReadBytes>>(bounds, () => {
     const scope = { keyspace, snapshot: snapshots.token || undefined, takesSnapshot: true }
     return readPage(remote, scope, { ...call, limit: Math.min(expected, pageEntriesMax) })
   })

@@ -1,12 +1,12 @@
 /**
  * The route through which a client declares, builds and drops indexes, and the fields that reads and writes have for them.
  *
- * An index spans its keyspace. Reading one therefore needs the right to read the whole keyspace, and changing one also
- * needs the right to write it.
+ * An index spans its keyspace. Reading one therefore needs the right to read the whole keyspace, or else the partition that
+ * is read. Changing one also needs the right to write the keyspace.
  */
 
-import { decodeTuple, structured } from '@orbitkv/codecs'
-import { accessKeyOf, indexesMax, type NamedKeyspace } from '@orbitkv/kv'
+import { decodeTuple, partitionBytesOf, partitionedTuple, structured } from '@orbitkv/codecs'
+import { accessKeyOf, commonPrefix, indexesMax, type KeyRange, type NamedKeyspace } from '@orbitkv/kv'
 import type { Router } from '@orbitkv/routing'
 import { entriesPerRecordMax, entryBytesMax, fieldsMax } from '@orbitkv/store'
 import * as v from 'valibot'
@@ -21,7 +21,12 @@ const noBytes = new Uint8Array(0)
 
 export const indexName = v.pipe(v.string(), v.maxLength(255))
 const referenceFields = { name: indexName, version: integer(1) }
-const identityFields = { ...referenceFields, unique: v.boolean(), multiEntry: v.optional(v.boolean()) }
+const identityFields = {
+  ...referenceFields,
+  unique: v.boolean(),
+  multiEntry: v.optional(v.boolean()),
+  global: v.optional(v.boolean()),
+}
 const indexKeys = v.pipe(
   v.array(v.pipe(bytes, v.check(isTuple, 'expected an encoded tuple'))),
   v.maxLength(entriesPerRecordMax),
@@ -38,7 +43,8 @@ export const indexedField = {
 /** Other bytes could end in the start of a primary key, and so name the entry of another user's record. */
 export function isTuple(indexKey: Uint8Array): boolean {
   try {
-    decodeTuple(indexKey, 0, indexKey.length)
+    const decode = partitionBytesOf(indexKey) > 0 ? partitionedTuple.decode : decodeTuple
+    decode(indexKey, 0, indexKey.length)
     return true
   } catch {
     return false
@@ -59,9 +65,10 @@ export function requireKeyspace(keyspace: NamedKeyspace | undefined): void {
   if (keyspace === undefined) throw httpErrors.bad_request({ problem: 'an index needs a keyspace' })
 }
 
-export function authorizeIndex(caller: Caller, keyspace: NamedKeyspace | undefined): void {
+export function authorizeIndex(caller: Caller, keyspace: NamedKeyspace | undefined, range?: KeyRange): void {
   requireKeyspace(keyspace)
-  caller.authorizePrefix('orbit.range', accessKeyOf(keyspace, noBytes))
+  const prefix = range && partitionBytesOf(range.gte) > 0 ? commonPrefix(range) : noBytes
+  caller.authorizePrefix('orbit.range', accessKeyOf(keyspace, prefix.subarray(0, partitionBytesOf(prefix))))
 }
 
 export function keyspaceRoute(router: Router): Route {
@@ -89,14 +96,19 @@ export function keyspaceRoute(router: Router): Route {
     query: v.strictObject(readQuery),
     headers: sessionHeader,
     body: v.variant('action', [
-      v.strictObject({ action: v.literal('describe'), keyspace, valueCodec: v.optional(indexName) }),
+      v.strictObject({
+        action: v.literal('describe'),
+        keyspace,
+        valueCodec: v.optional(indexName),
+        isLenient: v.optional(v.boolean()),
+      }),
       v.strictObject({ action: v.literal('declare'), keyspace, indexes }),
       v.strictObject({ action: v.literal('check'), keyspace, index: indexReference, records }),
       v.strictObject({ action: v.literal('fill'), ...step, records, last: hex }),
       v.strictObject({ action: v.literal('finish'), ...step, source: v.optional(integer()) }),
       v.strictObject({ action: v.literal('drop'), keyspace, name: indexName, kept: v.optional(indexName) }),
     ]),
-    reply: v.object({ mayChange: v.boolean(), shards: v.array(v.unknown()) }),
+    reply: v.object({ mayChange: v.boolean(), shards: v.array(v.unknown()), isPartial: v.optional(v.boolean()) }),
     async handle(request) {
       const { caller, body } = request
       const { action, keyspace } = body
@@ -108,9 +120,13 @@ export function keyspaceRoute(router: Router): Route {
       if (action !== 'describe' && action !== 'check') caller.authorizeWritingPrefix(root)
       const mayChange = caller.mayWritePrefix(root)
       const allowed = action === 'describe' && !mayChange ? { action, keyspace } : body
-      const shards = await withSession(router, request, (session) => session.keyspace({ kind: 'keyspace', ...allowed }))
+      const isLenient = body.action === 'describe' && body.isLenient
+      const answers = await withSession(router, request, (session) =>
+        session.keyspace({ kind: 'keyspace', ...allowed }, isLenient),
+      )
+      const shards = answers.filter((answer) => answer !== undefined)
       if (action === 'declare' || action === 'drop') caller.audit(`${action} index`, 'ok', keyspace.name)
-      return { json: { mayChange, shards } }
+      return { json: { mayChange, shards, ...(shards.length < answers.length && { isPartial: true }) } }
     },
   })
 }

@@ -91,7 +91,7 @@ function rangeRoute(router: Router): Route {
 
 function admitScan(caller: Caller, range: KeyRange, given: Omit<Scan, 'range'>): Scan {
   const { keyspace, index, limit, reverse, keysOnly } = given
-  if (index !== undefined) authorizeIndex(caller, keyspace)
+  if (index !== undefined) authorizeIndex(caller, keyspace, range)
   else authorizeRange(caller, 'orbit.range', range, keyspace)
   return index === undefined
     ? { range, limit, reverse, keysOnly, keyspace }

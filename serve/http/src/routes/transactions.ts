@@ -174,7 +174,7 @@ function admitCondition(caller: Caller, condition: GivenCondition): Condition {
   const { keyspace } = condition
   if ('range' in condition) {
     const range = toKeyRange(condition.range)
-    if (condition.index !== undefined) authorizeIndex(caller, keyspace)
+    if (condition.index !== undefined) authorizeIndex(caller, keyspace, range)
     else authorizeRange(caller, 'orbit.range', range, keyspace)
     if ('revisionMax' in condition) return { ...condition, range }
     return { ...condition, range, snapshot: parsePosition(condition.snapshot, 'snapshot') }

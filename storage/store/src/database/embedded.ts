@@ -44,10 +44,17 @@ export class EmbeddedDatabase implements OrbitDatabase {
     this.#clock = clock
   }
 
-  keyspace<Value = unknown, Key = string, IndexName extends string = string, Input = Value, Indexes = unknown>(
+  keyspace<
+    Value = unknown,
+    Key = string,
+    IndexName extends string = string,
+    Input = Value,
+    Indexes = unknown,
+    Partitioned extends boolean = false,
+  >(
     name: string,
-    options?: OrbitKeyspaceOptions<Value, Key, IndexName, Input, Indexes>,
-  ): OrbitKeyspace<Value, Key, IndexName, Input, IndexKeysOf<Value, Indexes>> {
+    options?: OrbitKeyspaceOptions<Value, Key, IndexName, Input, Indexes, Partitioned>,
+  ): OrbitKeyspace<Value, Key, IndexName, Input, IndexKeysOf<Value, Indexes, Key, Partitioned>> {
     const found = Object.keys(options?.indexes ?? {}).length
     if (found > indexesMax)
       throw storeErrors.bad_argument({ name: 'indexes', expected: `at most ${indexesMax}`, found })

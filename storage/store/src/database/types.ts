@@ -22,7 +22,7 @@ import type {
   MigrateOptions,
   ReadyOptions,
 } from '../keyspaces/database-types.ts'
-import type { ElementsOf, IndexKeyOf, IndexRangeOf } from '../keyspaces/index-types.ts'
+import type { ElementsOf, IndexKeyOf, IndexRangeOf, InPartition } from '../keyspaces/index-types.ts'
 
 /** Marks a type that only OrbitKV implements, so that later releases can add members to it. */
 export interface Sealed<Name extends string> {
@@ -41,9 +41,12 @@ export interface OrbitKeyspaceOptions<
   IndexName extends string = string,
   Input = Value,
   Indexes = unknown,
+  Partitioned extends boolean = false,
 > {
   /** Keys sort by their encoded bytes. The keyspace's first write fixes this codec. Default: `utf8`. */
   readonly key?: Codec<Key>
+  /** Keeps the records whose tuple keys have the same first element on one shard. The first write fixes it. Default: false. */
+  readonly partitioned?: unknown extends Indexes ? boolean : Partitioned
   /** Converts the values to bytes. Default: `structured()`. */
   readonly value?: Codec<Value>
   /** A synchronous Standard Schema, such as one of Zod, Valibot or ArkType. It checks each write, and its output is stored. Reads add its defaults. */
@@ -53,8 +56,12 @@ export interface OrbitKeyspaceOptions<
 }
 
 /** For each index of a definition, the elements of its keys. */
-export type IndexKeysOf<Value, Indexes> = Indexes extends object
-  ? { readonly [Name in keyof Indexes]: ElementsOf<Value, Indexes[Name]> }
+export type IndexKeysOf<Value, Indexes, Key = unknown, Partitioned = false> = Indexes extends object
+  ? {
+      readonly [Name in keyof Indexes]: true extends Partitioned
+        ? InPartition<false extends Partitioned ? unknown : Key, Indexes[Name], ElementsOf<Value, Indexes[Name]>>
+        : ElementsOf<Value, Indexes[Name]>
+    }
   : unknown
 
 /** The elements of the keys of the index `Name`. */
@@ -213,10 +220,17 @@ export interface OrbitDatabase extends AsyncDisposable, Sealed<'database'> {
    * Opens a keyspace, and declares its indexes. The type of its values comes from `schema`, from `value`, or from the
    * first type argument. With a type argument, TypeScript does not check the names and keys of indexes.
    */
-  keyspace<Value = unknown, Key = string, IndexName extends string = string, Input = Value, const Indexes = unknown>(
+  keyspace<
+    Value = unknown,
+    Key = string,
+    IndexName extends string = string,
+    Input = Value,
+    const Indexes = unknown,
+    Partitioned extends boolean = false,
+  >(
     name: string,
-    options?: OrbitKeyspaceOptions<Value, Key, IndexName, Input, Indexes>,
-  ): OrbitKeyspace<Value, Key, IndexName, Input, IndexKeysOf<Value, Indexes>>
+    options?: OrbitKeyspaceOptions<Value, Key, IndexName, Input, Indexes, Partitioned>,
+  ): OrbitKeyspace<Value, Key, IndexName, Input, IndexKeysOf<Value, Indexes, Key, Partitioned>>
   /** Starts a batch for several keyspaces. */
   batch(): OrbitBatch
   /**

@@ -24,6 +24,8 @@ export interface KeyspaceOptions<Key, Value, IndexName extends string = never> {
   /** Keys sort by their encoded bytes. The codec is fixed by the keyspace's first write. */
   readonly key: Codec<Key>
   readonly value: Codec<Value>
+  /** Keeps the records whose tuple keys have the same first element on one shard. The first write fixes it. Default: false. */
+  readonly partitioned?: boolean
   /** Validates each value on write; its output is what is stored. A read only adds its defaults. It must be synchronous. */
   readonly schema?: StandardSchema<Value>
   readonly indexes?: Readonly<Record<IndexName, IndexOptions<Key, Value>>>
@@ -39,6 +41,8 @@ export interface IndexOptions<Key, Value> {
   readonly unique?: boolean
   /** Increase it when `by` changes, to rebuild the index. Default: 1. */
   readonly version?: number
+  /** In a partitioned keyspace, spans all partitions. Otherwise the partition leads each index key. Default: false. */
+  readonly global?: boolean
 }
 
 export interface TypedEntry<Key, Value> {

@@ -3,12 +3,13 @@
  * the client share this code, so nothing here may import Node modules.
  *
  * An entry is the tuple-encoded index key, a zero byte and the primary key, so entries sort by index key and then by
- * primary key. No tuple element starts with zero, so the separator is unambiguous.
+ * primary key. No tuple element starts with zero, so the separator is unambiguous. In a partitioned keyspace an index is
+ * local unless it is `global`: each of its keys starts with the partition of its record, in the same bytes.
  */
 
 import { hasCode, isDate, messageOf } from '@orbitkv/base'
 import { toLatin1 } from '@orbitkv/bytes/portable'
-import { encodeTuple, type TupleElement, tuplesEnd } from '@orbitkv/codecs'
+import { encodeTuple, partitionBytesOf, partitionedCodec, type TupleElement, tuplesEnd } from '@orbitkv/codecs'
 import { argumentErrors } from '../argument-errors.ts'
 import { indexErrors } from '../index-errors.ts'
 import { checkOptions, optionNames } from '../options.ts'
@@ -30,6 +31,8 @@ export interface IndexIdentity extends Partial<Fields> {
   readonly version: number
   readonly unique: boolean
   readonly multiEntry?: boolean | undefined
+  /** Only an index of a partitioned keyspace has it. */
+  readonly global?: boolean | undefined
 }
 
 /** The name by which programs and error messages know an index. */
@@ -38,7 +41,9 @@ export function labelOf({ name, label = name }: Pick<IndexIdentity, 'name' | 'la
 }
 
 export function isSameIndex(one: IndexIdentity, other: IndexIdentity): boolean {
-  return one.version === other.version && !one.unique === !other.unique && !one.multiEntry === !other.multiEntry
+  const isAlike =
+    !one.unique === !other.unique && !one.multiEntry === !other.multiEntry && !one.global === !other.global
+  return isAlike && one.version === other.version
 }
 
 type Codecs = Pick<KeyspaceDefinition<unknown, unknown>, 'key' | 'value' | 'schema'>
@@ -49,6 +54,7 @@ export class DeclaredIndex {
   declare readonly source: number
   /** Equal declarations of an index have the same id. */
   declare readonly id: string
+  declare readonly isLocal: boolean
   readonly #keyspace: string
   readonly #codecs: Codecs
   readonly #by: KeyspaceIndex<never, never>['by']
@@ -64,7 +70,16 @@ export class DeclaredIndex {
       defaults,
     } = definition as KeyspaceIndex<never, never> & Partial<Fields>
     const members = membersOf(codecs.schema)
-    const identity = { name, unique: Boolean(unique), version, ...(multiEntry && { multiEntry: true }) }
+    const isPartitioned = codecs.key.name === partitionedCodec
+    const global = isPartitioned && (definition as IndexIdentity).global
+    const identity = {
+      name,
+      unique: Boolean(unique),
+      version,
+      ...(multiEntry && { multiEntry: true }),
+      ...(global && { global }),
+    }
+    this.isLocal = isPartitioned && !global
     if (fields === undefined) {
       this.identity = identity
       this.#by = by
@@ -76,7 +91,10 @@ export class DeclaredIndex {
         ignoreCase: ignoreCase === true,
         defaults: defaults ?? defaultsOf({ fields, multiEntry }, members),
       }
-      const hash = hashOf(JSON.stringify([stored.fields, stored.defaults, stored.unique, !multiEntry, !ignoreCase]))
+      const hash = hashOf(
+        JSON.stringify([stored.fields, stored.defaults, stored.unique, !multiEntry, !ignoreCase]) +
+          (global ? ' global' : ''),
+      )
       this.identity = { ...stored, name: `${name}#${hash.toString(36)}`, label: name }
       this.#by = functionOf(stored)
     }
@@ -100,7 +118,8 @@ export class DeclaredIndex {
         (this.identity.fields ?? codecs.key.decode(key, 0, key.length)) as never,
       )
       if (result === undefined) return []
-      const keys = this.identity.multiEntry ? encodeEach(result) : [encodeIndexKey(result as IndexKey)]
+      let keys = this.identity.multiEntry ? encodeEach(result) : [encodeIndexKey(result as IndexKey)]
+      if (this.isLocal) keys = keys.map((indexKey) => inPartitionOf(key, indexKey))
       for (const indexKey of keys) checkEntrySize(indexKey.length + 1 + key.length)
       return keys
     } catch (cause) {
@@ -134,15 +153,11 @@ export class DeclaredIndex {
 
   /** What a cursor of a page of this index belongs to. */
   listOf({ prefix }: IndexKeyRange): string {
-    return JSON.stringify([
-      this.#keyspace,
-      this.identity.name,
-      prefix === undefined || toLatin1(encodeIndexKey(this.#given(prefix))),
-    ])
+    return JSON.stringify([this.#keyspace, this.identity.name, prefix === undefined || toLatin1(this.#encode(prefix))])
   }
 
   exactly(by: IndexKey): EntryRange {
-    return entriesWith(encodeIndexKey(this.#given(by)))
+    return entriesWith(this.#encode(by))
   }
 
   /** Checks a range, and converts it to bounds on entries. A tuple prefix covers all tuples that start with it. */
@@ -152,27 +167,47 @@ export class DeclaredIndex {
     checkLimit(limit)
     checkBounds(options)
     // The bounds apply to the elements after the prefix, which itself is the bound on an open side.
-    const start: unknown[] = prefix === undefined ? [] : [prefix as unknown].flat()
+    const start: unknown[] = prefix === undefined ? [] : Array.isArray(prefix) ? prefix : [prefix]
     const [gt, gte, lt, lte] = optionNames.bounds.map((name) =>
-      options[name] === undefined
-        ? undefined
-        : (this.#given([start, options[name] as unknown].flat() as IndexKey) as IndexKey[]),
+      options[name] === undefined ? undefined : (start.concat(options[name]) as IndexKey[]),
     )
     const { fields } = this.identity
-    if (fields && [gt, gte, lt, lte].some((bound) => bound && bound.length > fields.length)) {
+    if (fields && [gt, gte, lt, lte].some((bound) => bound && bound.length > fields.length + Number(this.isLocal))) {
       const problem = `a bound continues the prefix, and together they have more elements than ${shown(fields)}`
       throw argumentErrors.bad_range({ problem })
     }
-    const whole = this.#given(start as IndexKey) as IndexKey[]
-    const lower = gt
-      ? tuplesEnd(encodeIndexKey(gt))
-      : (afterNulls(gte ?? whole, lt ?? lte) ?? encodeIndexKey(gte ?? whole))
-    return { reverse, gte: lower, lt: lt ? encodeIndexKey(lt) : tuplesEnd(encodeIndexKey(lte ?? whole)) }
+    const whole = start as IndexKey[]
+    const lower = gt ? tuplesEnd(this.#encode(gt)) : this.#firstOf(gte ?? whole, lt ?? lte)
+    return { reverse, gte: lower, lt: lt ? this.#encode(lt) : tuplesEnd(this.#encode(lte ?? whole)) }
   }
 
-  #given(by: IndexKey): IndexKey {
-    return this.identity.ignoreCase ? inLowerCase(by) : by
+  /**
+   * Null sorts first, but is not less than anything, as in SQL. So if only the upper bound compares an element, as in
+   * `{ lt: now }` or `{ gte: [user], lt: [user, now] }`, the range starts after the keys in which that element is null.
+   */
+  #firstOf(lower: readonly IndexKey[], upper: readonly IndexKey[] = []): Uint8Array {
+    const first = this.#encode(lower)
+    const isOpen = lower.length < upper.length && upper[lower.length] !== null
+    if (!isOpen || toLatin1(first) !== toLatin1(this.#encode(upper.slice(0, lower.length)))) return first
+    return tuplesEnd(this.#encode([...lower, null]))
   }
+
+  /** Encodes what a look-up or a range gives. A partition keeps its case. */
+  #encode(by: IndexKey): Uint8Array {
+    const given = this.identity.ignoreCase ? inLowerCase(by) : by
+    if (!this.isLocal) return encodeIndexKey(given)
+    const elements = Array.isArray(by) ? by.map((one, at) => (at === 0 ? one : (given as IndexKey[])[at])) : [by]
+    return this.#codecs.key.encode(elements.map(toElement)) as Uint8Array
+  }
+}
+
+function inPartitionOf(key: Uint8Array, indexKey: Uint8Array): Uint8Array {
+  const partitionBytes = partitionBytesOf(key)
+  if (partitionBytes === 0) throw new TypeError('the key has no partition')
+  const local = new Uint8Array(partitionBytes + indexKey.length)
+  for (let at = 0; at < partitionBytes; at++) local[at] = key[at]
+  local.set(indexKey, partitionBytes)
+  return local
 }
 
 function fixedDefault(member: Member): unknown {
@@ -193,14 +228,9 @@ function encodeEach(result: unknown): Uint8Array[] {
   throw new RangeError(`it has ${keys.size} index keys; the limit is ${entriesPerRecordMax}`)
 }
 
-/** A look-up encodes the same text for its bounds and for each record that it finds. Nobody changes the bytes. */
-let last: { readonly text: string; readonly encoded: Uint8Array } | undefined
-
 /** A single element is encoded as a tuple of one. */
 function encodeIndexKey(by: IndexKey): Uint8Array {
-  if (typeof by !== 'string') return encodeTuple(Array.isArray(by) ? by.map(toElement) : [toElement(by)])
-  if (last?.text !== by) last = { text: by, encoded: encodeTuple([by]) }
-  return last.encoded
+  return encodeTuple(Array.isArray(by) ? by.map(toElement) : [toElement(by)])
 }
 
 function toElement(by: IndexKey): TupleElement {
@@ -225,15 +255,4 @@ export interface EntryRange {
 export function entriesWith(indexKey: Uint8Array): { gte: Uint8Array; lt: Uint8Array } {
   const first = indexEntry(indexKey, [])
   return { gte: first, lt: first.with(indexKey.length, 1) }
-}
-
-/**
- * Null sorts first, but is not less than anything, as in SQL. So if only the upper bound compares an element, as in
- * `{ lt: now }` or `{ gte: [user], lt: [user, now] }`, the range starts after the keys in which that element is null.
- */
-function afterNulls(lower: readonly IndexKey[], upper: readonly IndexKey[] = []): Uint8Array | undefined {
-  const isOpen = lower.length < upper.length && upper[lower.length] !== null
-  if (!isOpen || toLatin1(encodeIndexKey(lower)) !== toLatin1(encodeIndexKey(upper.slice(0, lower.length))))
-    return undefined
-  return tuplesEnd(encodeIndexKey([...lower, null]))
 }

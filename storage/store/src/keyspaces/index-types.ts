@@ -28,6 +28,8 @@ export interface FieldsIndex<Value> {
   readonly multiEntry?: boolean
   /** Compares texts in lower case, in records and in look-ups. */
   readonly ignoreCase?: boolean
+  /** In a partitioned keyspace, spans all partitions. Otherwise the partition leads each index key. Default: false. */
+  readonly global?: boolean
   readonly by?: never
   readonly version?: never
 }
@@ -85,6 +87,13 @@ export type ElementsOf<Value, Definition> = Definition extends { readonly fields
   ? OfFields<Value, Paths, Definition>
   : Definition extends { readonly by: (...given: never[]) => infer Result }
     ? OfFunction<ItemOf<Exclude<Result, undefined>, Definition>>
+    : unknown
+
+/** The elements of an index's keys in a partitioned keyspace. */
+export type InPartition<Key, Definition, Elements> = Definition extends { readonly global: true }
+  ? Elements
+  : [Key, Elements] extends [readonly [infer Partition, ...unknown[]], infer Known extends readonly unknown[]]
+    ? readonly [Partition, ...Known]
     : unknown
 
 /** A tuple of one element may be written as that element. */

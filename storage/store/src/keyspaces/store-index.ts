@@ -9,7 +9,7 @@
  */
 
 import { equalBytes } from '@orbitkv/bytes'
-import { bytes, type Codec, float64, i32, structured, tuple, u32, u64, u64Big, utf8 } from '@orbitkv/codecs'
+import { bytes, type Codec, codecsOf, partitionedCodec, structured } from '@orbitkv/codecs'
 import { type Change, copyKey, deleteChange, putChange, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import { DeclaredIndex, type IndexIdentity, indexEntry, labelOf } from './declared-index.ts'
@@ -81,6 +81,11 @@ export class StoreIndex {
     if (this.declared !== undefined && this.declared.source === this.mismatchedSource) throw this.declared.changed()
   }
 
+  /** Whether all entries of a partition are on its shard, and start with it. */
+  get isLocal(): boolean {
+    return this.#keyCodec === partitionedCodec && !this.record.global
+  }
+
   /** Whether this store can compute the index's entries. */
   get hasFunctions(): boolean {
     return this.declared !== undefined || this.record.fields !== undefined
@@ -91,7 +96,7 @@ export class StoreIndex {
     if (this.record.fields !== undefined) {
       this.#ofFields ??= new DeclaredIndex(
         this.keyspace,
-        codecsOf(this.#keyCodec),
+        codecsOfFields(this.#keyCodec),
         labelOf(this.record),
         this.record as Fields,
       )
@@ -122,9 +127,8 @@ export class StoreIndex {
 }
 
 /** The codecs of an index of fields. Keys are decoded only for error messages, which show those of other codecs as bytes. */
-function codecsOf(keyCodec: string): { key: Codec<unknown>; value: Codec<unknown> } {
-  const builtIn: Codec<unknown>[] = [utf8, tuple(), u32, u64, u64Big, i32, float64]
-  const codec = builtIn.find(({ name }) => name === keyCodec) ?? bytes
+function codecsOfFields(keyCodec: string): { key: Codec<unknown>; value: Codec<unknown> } {
+  const codec = codecsOf({ keyCodec }).key ?? bytes
   function decode(source: Uint8Array, offset: number, length: number): unknown {
     try {
       return codec.decode(source, offset, length)
@@ -132,7 +136,7 @@ function codecsOf(keyCodec: string): { key: Codec<unknown>; value: Codec<unknown
       return bytes.decode(source, offset, length)
     }
   }
-  return { key: { ...bytes, decode } as Codec<unknown>, value: structured() }
+  return { key: { ...codec, decode } as Codec<unknown>, value: structured() }
 }
 
 export function storedEntryOf(found: RecordView): StoredEntry {

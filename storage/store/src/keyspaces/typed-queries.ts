@@ -1,5 +1,6 @@
 /** The part of the typed layer that the client loads on first use: transactions, indexes, counts, pages and merges. */
 
+export { partitionBytesOf } from '@orbitkv/codecs'
 export { indexErrors } from '../index-errors.ts'
 export { RetryQueues } from '../transactions/retry-queues.ts'
 export { RunningReads } from '../transactions/running-reads.ts'

@@ -20,7 +20,7 @@ import type { KeyspaceDefinition, KeyspaceWatchOptions } from './database-types.
 import { nameCharsMax } from './limits.ts'
 import { shown } from './schema.ts'
 
-export { isBuiltIn } from '@orbitkv/codecs'
+export { isBuiltIn, partitionedCodec } from '@orbitkv/codecs'
 export { checkOptionNames, checkWellFormed, optionNames } from '../options.ts'
 export type {
   KeepExpiryOption,
@@ -84,13 +84,19 @@ export function checkValueCodec(keyspace: string, found: string | undefined, ask
   throw argumentErrors.value_codec({ keyspace, found, asked })
 }
 
-/** Gives a keyspace the default codecs, unless its options name others. */
+/** Gives a keyspace the default codecs, unless its options name others, and applies `partitioned` to that of its keys. */
 export function withCodecs<Key, Value>(
   options: Partial<KeyspaceDefinition<Key, Value, string>> = {},
 ): KeyspaceDefinition<Key, Value, string> {
   checkKnownOptions(options, optionNames.keyspace, 'keyspace')
   const { key = utf8 as Codec<unknown> as Codec<Key>, value = structured<Value>() } = options
-  return { ...options, key, value }
+  if (!options.partitioned) return { ...options, key, value }
+  if (key?.partitioned) return { ...options, key: key.partitioned, value }
+  throw argumentErrors.bad_argument({
+    name: 'the key of a partitioned keyspace',
+    expected: 'tuple()',
+    found: key?.name,
+  })
 }
 
 function isCodec(value: unknown): value is Codec<unknown> {

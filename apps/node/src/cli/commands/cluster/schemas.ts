@@ -133,6 +133,7 @@ export const clusterSchemas = {
         hotSlot: optional('number', 'A slot with more than half of the load.'),
         hotShare: optional('number', "That slot's share, from 0 to 1."),
         hotKey: optional('text', 'The most used key, with unprintable bytes escaped.'),
+        hotPartition: optional('text', 'If that key is a partition, its value as JSON.'),
       }),
       splits: list('The splits, in order.', {
         parent: shard,

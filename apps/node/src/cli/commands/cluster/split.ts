@@ -17,6 +17,7 @@ import {
   shardLoads,
 } from '@orbitkv/cluster'
 import { nodeErrors } from '@orbitkv/cluster/directory'
+import { partitionedTuple, toReadable } from '@orbitkv/codecs'
 import { cliErrors } from '../../../errors.ts'
 import { escapeBytes, shortText, table, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
@@ -153,6 +154,7 @@ function report(
     ...(isHot(load) && {
       hotSlot: load.hotSlot?.slot,
       hotKey: load.hotKey && escapeBytes(load.hotKey.key),
+      hotPartition: partitionOf(load),
       hotShare: load.hotSlot?.share,
     }),
   }))
@@ -167,7 +169,19 @@ function report(
   }
 }
 
-function hotLine({ shard, hotSlot, hotKey }: ShardLoad): string {
-  const key = hotKey === undefined ? '' : `, mostly on the key ${shortText(hotKey.key)}`
+/** The hot key as the JSON of a tuple's first element, if it is a partition. */
+function partitionOf({ hotKey }: ShardLoad): string | undefined {
+  const text = hotKey && toReadable(partitionedTuple, hotKey.key)
+  return text?.[0] === '[' ? text.slice(1, -1) : undefined
+}
+
+function hotLine(load: ShardLoad): string {
+  const { shard, hotSlot, hotKey } = load
+  const partition = partitionOf(load)
+  const name =
+    partition === undefined
+      ? hotKey && `key ${shortText(hotKey.key)}`
+      : `partition ${shortText(Buffer.from(partition))}`
+  const key = name === undefined ? '' : `, mostly on the ${name}`
   return `shard ${shard} has ${Math.round(100 * hotSlot!.share)}% of its load in slot ${hotSlot!.slot}${key}; a slot cannot be split`
 }
