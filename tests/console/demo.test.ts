@@ -36,6 +36,12 @@ test('orbit demo', { skip: noChromium }, async (t) => {
           .getByRole('cell', { name: /leader.* ms/ })
           .first()
           .waitFor(),
+      Data: async () => {
+        await stat('Records in keyspaces', /^321$/)
+        await page.getByRole('link', { name: 'issues' }).click()
+        await page.getByRole('link', { name: '["acme",7]' }).click()
+        await page.getByRole('table', { name: 'Versions' }).waitFor()
+      },
       Keys: async () => {
         await page.getByRole('link', { name: /^catalog:best-sellers / }).click()
         await page.getByRole('cell', { name: 'product:0007' }).waitFor()
@@ -46,6 +52,8 @@ test('orbit demo', { skip: noChromium }, async (t) => {
         await page.getByRole('table', { name: 'Reminders' }).waitFor()
         // A checkout leaves the cart empty until its next item.
         await eventually(async () => /product:\d+/.test(await page.getByLabel('State').inputValue()))
+        await page.getByRole('link', { name: 'shipment', exact: true }).click()
+        await page.getByRole('table', { name: 'Runs' }).getByText('no address').waitFor()
       },
       Orders: () => stat('Spread', /^0\.\d\d$/),
       Clients: () => page.getByRole('table', { name: 'Busiest prefixes' }).waitFor(),
@@ -57,6 +65,7 @@ test('orbit demo', { skip: noChromium }, async (t) => {
       },
       Backups: async () => {
         await page.getByRole('button', { name: 'Full' }).click()
+        await page.getByText('Done').waitFor()
         await page.getByRole('cell', { name: 'full' }).nth(5).waitFor()
       },
       Planner: () => stat('Machines', /^4 nodes/),
@@ -72,7 +81,7 @@ test('orbit demo', { skip: noChromium }, async (t) => {
     await page.getByLabel(/^Keys/).fill('100 billion')
     await stat('Machines', /^\d{3} nodes/)
     await page.getByLabel(/^Keys/).fill('many')
-    await page.getByRole('alert').getByText('data.keys').waitFor()
+    await page.getByRole('alert').getByText('Keys is not an amount').waitFor()
   })
 
   await t.test('replies match the OpenAPI document', async () => {
@@ -84,6 +93,8 @@ test('orbit demo', { skip: noChromium }, async (t) => {
       ['/v1/status'],
       ['/v1/activity'],
       ['/v1/slow'],
+      ['/v1/backups'],
+      ['/v1/keyspaces'],
       ['/v1/metrics?prefix=orbit_'],
       ['/v1/plan', plan],
       ['/v1/disk', '{}'],

@@ -216,16 +216,21 @@ test('the console on a server with users', { skip: noChromium }, async (t) => {
     }
   })
 
-  await t.test('an expired login keeps the edit, and a missing right is named', async () => {
+  await t.test('an expired login keeps the edit for its user only, and a missing right is named', async () => {
     await open('app:1001')
     await value.fill('unsaved')
     await redis.config('SET', 'requirepass', 'changed')
     await shows('Your login is no longer valid')
-    await signIn('reader', 'secret')
-    await click('Save')
-    await shows('user reader has no permission for the command set')
+    await signIn('default', 'changed')
+    await page.getByRole('dialog').waitFor({ state: 'detached' })
     assert.equal(await value.inputValue(), 'unsaved')
-    await click('Discard')
+    await redis.config('SET', 'requirepass', 'changed again')
+    await shows('Your login is no longer valid')
+    page.once('dialog', (dialog) => dialog.accept())
+    await signIn('reader', 'secret')
+    await shows('Sign out reader')
+    await open('app:1001')
+    assert.equal(await value.inputValue(), 'value 1')
     for (const name of ['Overview', 'Storage', 'Planner']) {
       await page.getByRole('link', { name }).click()
       await shows('no permission for the command info')

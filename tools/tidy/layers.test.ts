@@ -64,13 +64,14 @@ export function checkDependencies(files: readonly SourceFile[], packages: readon
   return packages.flatMap(({ folder, manifest }) => {
     const { dependencies, optionalDependencies, peerDependencies } = manifest
     const declared = Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies })
-    // What web/ imports ships inside its bundle.
-    const isLoaded = (path: string) => isCode(path) && !isTest(path) && !path.startsWith(`${folder}/web/`)
-    const own = files.filter(({ path }) => path.startsWith(`${folder}/`) && isLoaded(path))
+    // What web/ imports ships inside its bundle. Our own packages still count, so that a change of one rebuilds that.
+    const counts = (path: string, specifier: string) =>
+      !path.startsWith(`${folder}/web/`) || specifier.startsWith('@orbitkv/')
+    const own = files.filter(({ path }) => path.startsWith(`${folder}/`) && isCode(path) && !isTest(path))
     // An error message may name a package (`install ${name}`), but only an import makes it a dependency.
     const used = new Set(
       own
-        .flatMap(({ text }) => importsOf(text))
+        .flatMap(({ path, text }) => importsOf(text).filter((specifier) => counts(path, specifier)))
         .filter(isPackage)
         .map(packageNameOf),
     )

@@ -1,6 +1,7 @@
 /** Requests to the HTTP API, and the session whose credentials they carry. Credentials last until the tab closes. */
 
 import { toBase64, utf8 } from './bytes.ts'
+import { discardDrafts, mayDiscardDrafts } from './drafts.ts'
 
 export interface ErrorBody {
   readonly status: number
@@ -20,6 +21,21 @@ export class ApiError extends Error {
   }
 }
 
+/** An error in what the user has typed, which the console finds by itself. */
+export function mistake(message: string): ApiError {
+  return new ApiError({ status: 400, code: 'mistake', message })
+}
+
+/** Reads the text of a field. A failure becomes a mistake that names the field. */
+export function labelled<Result>(label: string, read: () => Result): Result {
+  try {
+    return read()
+  } catch (error) {
+    const { message, cause } = error as Error
+    throw mistake(cause instanceof SyntaxError ? `${label} is not JSON: ${cause.message}` : `${label}: ${message}`)
+  }
+}
+
 /** Longer than the server's own wait for a shard, so that its error arrives first. */
 const requestMsMax = 15_000
 
@@ -33,12 +49,22 @@ export const session = {
   async signIn(user: string, password: string): Promise<void> {
     const authorization = `Basic ${toBase64(utf8(`${user}:${password}`))}`
     await send('v1/cluster', { headers: { authorization } })
+    if (user !== (this.user ?? 'default')) {
+      if (!mayDiscardDrafts(`Sign in as ${user}`))
+        throw mistake('Your unsaved text is kept. Sign in as before to save it.')
+      discardDrafts()
+      // The address may name a key of the former user.
+      if (this.user !== undefined) location.replace('#/')
+    }
     sessionStorage.setItem('user', user)
     sessionStorage.setItem('authorization', authorization)
     this.isRefused = false
   },
   signOut(): void {
+    if (!mayDiscardDrafts('Sign out')) return
+    discardDrafts()
     sessionStorage.clear()
+    location.replace('#/')
     location.reload()
   },
 }

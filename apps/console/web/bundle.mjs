@@ -17,6 +17,7 @@ export async function bundle() {
     footer: { js: `/* Contains Preact and uPlot.\n\n${licenses.join('\n')}*/` },
     outdir: '../build',
     format: 'esm',
+    conditions: ['orbit-source'],
     bundle: true,
     minify: true,
     write: false,

@@ -8,10 +8,20 @@ export interface Query<Data> {
   readonly data?: Data
   readonly error?: ApiError
   reload(): void
+  /** Shows a result that is known from elsewhere. */
+  show(data: Data): void
 }
 
-/** Loads when a dependency changes, and polls with one request at a time while the tab is visible. */
-export function useQuery<Data>(load: () => Promise<Data>, dependencies: unknown[], pollMs?: number): Query<Data> {
+/**
+ * Loads when a dependency changes, and polls with one request at a time while the tab is visible. A new `version`
+ * loads again, and keeps the former result meanwhile.
+ */
+export function useQuery<Data>(
+  load: () => Promise<Data>,
+  dependencies: unknown[],
+  pollMs?: number,
+  version = 0,
+): Query<Data> {
   const id = JSON.stringify(dependencies)
   const [state, setState] = useState<{ id?: string; data?: Data; error?: ApiError }>({})
   const [attempt, setAttempt] = useState(0)
@@ -20,7 +30,7 @@ export function useQuery<Data>(load: () => Promise<Data>, dependencies: unknown[
     let isCurrent = true
     let timer: number | undefined
     const schedule = (): void => {
-      timer = setTimeout(() => (document.hidden ? schedule() : void run()), pollMs)
+      timer = window.setTimeout(() => (document.hidden ? schedule() : void run()), pollMs)
     }
     const run = async (): Promise<void> => {
       const result = await load().then(
@@ -39,8 +49,8 @@ export function useQuery<Data>(load: () => Promise<Data>, dependencies: unknown[
       clearTimeout(timer)
       removeEventListener('signin', reload)
     }
-  }, [id, attempt])
-  return { ...(state.id === id && state), reload }
+  }, [id, attempt, version])
+  return { ...(state.id === id && state), reload, show: (data) => setState({ id, data }) }
 }
 
 export interface Pages {

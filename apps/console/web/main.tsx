@@ -11,6 +11,7 @@ import { Actors } from './pages/actors.tsx'
 import { Backups } from './pages/backups.tsx'
 import { Clients } from './pages/clients.tsx'
 import { Cluster } from './pages/cluster.tsx'
+import { Data } from './pages/data.tsx'
 import { Etcd } from './pages/etcd.tsx'
 import { Keys } from './pages/keys.tsx'
 import { Orders } from './pages/orders.tsx'
@@ -23,6 +24,7 @@ import { type Live, useLive } from './status.ts'
 const pages: Readonly<Record<string, (params: Params, live: Query<Live>) => ComponentChildren>> = {
   Overview: (_, live) => <Loaded query={live}>{(data) => <Overview {...data} />}</Loaded>,
   Cluster: (_, live) => <Loaded query={live}>{(data) => <Cluster {...data} />}</Loaded>,
+  Data: (params) => <Data params={params} />,
   Keys: (params) => <Keys params={params} />,
   etcd: (params) => <Etcd params={params} />,
   Actors: (params) => <Actors params={params} />,
@@ -32,6 +34,13 @@ const pages: Readonly<Record<string, (params: Params, live: Query<Live>) => Comp
   Storage: (params) => <Storage params={params} />,
   Backups: () => <Backups />,
   Planner: (params) => <Planner params={params} />,
+}
+
+/** Another user gets a new page, which has nothing that the former one has loaded or typed. */
+function Root() {
+  const [user, setUser] = useState(session.user)
+  useEffect(() => addEventListener('signin', () => setUser(session.user)), [])
+  return <App key={user ?? 'default'} />
 }
 
 function App() {
@@ -136,4 +145,4 @@ function applyTheme(): void {
 
 applyTheme()
 matchMedia('(prefers-color-scheme: dark)').addEventListener('change', applyTheme)
-render(<App />, document.getElementById('app')!)
+render(<Root />, document.getElementById('app')!)

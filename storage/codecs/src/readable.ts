@@ -21,7 +21,8 @@ const integer = /^([-+]?\d{1,1000})(\.0+)?$/
 export function toReadable(codec: AnyCodec, stored: Uint8Array): string {
   try {
     if (codec !== undefined) {
-      const value = codec.decode(stored, 0, stored.length)
+      // From a Buffer, `bytes` and tuples would return Buffers.
+      const value = codec.decode(new Uint8Array(stored.buffer, stored.byteOffset, stored.length), 0, stored.length)
       // Stored JSON is shown as it is, so that its numbers keep all their digits.
       const own = holdsJson(codec) ? textAt(stored, 0, stored.length) : '!'
       const isOwn = own[0] !== '!' && own === own.trim() && !/[\r\n]/.test(own) && !tagged.test(own)

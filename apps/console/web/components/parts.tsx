@@ -122,12 +122,25 @@ export function LeftOut({ what, names }: { what: 'nodes' | 'shards'; names: read
   return <p class="notice warn">{`These ${what} did not answer, and are left out: ${names.join(', ')}.`}</p>
 }
 
-export function Problem({ error, children }: Children & { error: ApiError | undefined }) {
+/** `labels` has the form's names for the fields of the request. */
+export function Problem({
+  error,
+  labels = {},
+  children,
+}: Children & { error: ApiError | undefined; labels?: Readonly<Record<string, string>> }) {
   if (error === undefined) return null
+  const message = error.message.replace(/\b\w+(\.\w+)+/g, (field) => labels[field] ?? field)
+  if (error.code === 'mistake' || message !== error.message)
+    return (
+      <p class="notice warn" role="alert">
+        {message.replace(/^invalid request: /, '')}
+      </p>
+    )
   const titles: Record<number, string> = {
     0: 'No connection',
     401: 'Not signed in',
     403: 'Not permitted',
+    409: 'Refused',
     429: 'Too many requests',
   }
   return (
@@ -239,12 +252,22 @@ export function Pager({ pages, nextCursor }: Pick<ListProps, 'pages' | 'nextCurs
   )
 }
 
-export function Filter({ label, value, href }: { label: string; value: string; href: (value: string) => string }) {
+export function Filter({
+  label,
+  hint = label,
+  value,
+  href,
+}: {
+  label: string
+  hint?: string
+  value: string
+  href: (value: string) => string
+}) {
   return (
     <input
       type="search"
       aria-label={label}
-      placeholder={label}
+      placeholder={hint}
       spellcheck={false}
       value={value}
       onInput={(event) => location.replace(href(event.currentTarget.value))}

@@ -4,6 +4,7 @@ import { useState } from 'preact/hooks'
 import { type ApiError, api } from '../api.ts'
 import { Badge, Card, Facts, Problem, Table } from '../components/parts.tsx'
 import { dateTime } from '../format.ts'
+import { onActor, useRights } from '../rights.tsx'
 
 interface Step {
   readonly kind: 'step' | 'sleep' | 'signal'
@@ -32,21 +33,30 @@ export interface Run {
 
 const resultCharsMax = 2000
 
-/** `path` is that of the actor's runs. */
-export function ActorRun({ run, path, onChanged }: { run: Run; path: string; onChanged(): void }) {
+export interface ActorName {
+  readonly type: string
+  readonly id: string
+}
+
+export function runPath({ type, id }: ActorName, run: string): string {
+  return `v1/runs/${[type, id, run].map(encodeURIComponent).join('/')}`
+}
+
+export function ActorRun({ run, actor, onChanged }: { run: Run; actor: ActorName; onChanged(): void }) {
+  const mayChange = useRights(...['orbit.actor', 'del'].map((one) => onActor(one, actor.type, actor.id))).every(Boolean)
   const [error, setError] = useState<ApiError | undefined>(undefined)
   const { id, method, version, status, stepCount, steps } = run
   const removal = status === 'failed' ? 'Delete' : 'Cancel'
   const change = (action: 'retry' | 'force-retry' | 'cancel'): void => {
     if (action === 'cancel' && !confirm(`${removal} the run ${id}?`)) return
-    void api(`${path}/${encodeURIComponent(id)}/${action}`, {})
+    void api(`${runPath(actor, id)}/${action}`, {})
       .then(() => setError(undefined), setError)
       .finally(onChanged)
   }
   const aside = (
     <span class="row">
       <Badge state={status} />
-      {status === 'failed' && (
+      {status === 'failed' && mayChange && (
         <button type="button" class="small" onClick={() => change('retry')}>
           Retry
         </button>
@@ -56,7 +66,7 @@ export function ActorRun({ run, path, onChanged }: { run: Run; path: string; onC
           Retry anyway
         </button>
       )}
-      {run.endedAt === undefined && (
+      {run.endedAt === undefined && mayChange && (
         <button type="button" class="small danger" onClick={() => change('cancel')}>
           {removal}
         </button>

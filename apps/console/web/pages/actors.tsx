@@ -19,13 +19,14 @@ import { link, type Params, queryString, usePages, useQuery } from '../hooks.ts'
 import { total, useMetrics } from '../metrics.ts'
 import { ActorCall } from './actor-call.tsx'
 import { ActorDetails, type Details } from './actor-details.tsx'
-import { ActorRun, holderFact } from './actor-runs.tsx'
+import { type ActorName, ActorRun, holderFact } from './actor-runs.tsx'
 import { DeadLetters } from './dead-letters.tsx'
 import { ChosenRun, RunList } from './run-list.tsx'
 
 interface ActorType {
   readonly name: string
   readonly methods: readonly string[]
+  readonly internalMethods?: readonly string[]
 }
 
 interface Actor {
@@ -67,7 +68,8 @@ export function Actors({ params }: { params: Params }) {
 function ActorBrowser({ types, params }: { types: ActorType[]; params: Params }) {
   const names = types.map(({ name }) => name)
   const { type = names[0], prefix = '', id } = params
-  const methods = types.find(({ name }) => name === type)?.methods ?? []
+  const { methods: all = [], internalMethods = [] } = types.find(({ name }) => name === type) ?? {}
+  const methods = all.filter((name) => !internalMethods.includes(name))
   const pages = usePages(`${type}/${prefix}`)
   const typePath = `v1/actors/${encodeURIComponent(type)}`
   const path = typePath + queryString({ prefix, limit: '100', cursor: pages.cursor })
@@ -91,12 +93,12 @@ function ActorBrowser({ types, params }: { types: ActorType[]; params: Params })
           }}
         />
       )}
-      <DeadLetters scope={id === undefined ? {} : { type, id }} />
+      <DeadLetters key={`${type}/${id}`} scope={id === undefined ? {} : { type, id }} />
       {id === undefined && type !== undefined && <RunList type={type} params={params} />}
       <div class="split">
         <section class="card browser short" aria-label="Actor list">
           <Tabs label="Actor types" names={names} current={type} href={(name) => link('actors', { type: name })} />
-          <Filter label="Id prefix" value={prefix} href={(text) => link('actors', { type, prefix: text, id })} />
+          <Filter label="Id prefix" value={prefix} href={(text) => link('actors', { ...params, type, prefix: text })} />
           <Problem error={page.error} />
           <PagedList
             items={items}
@@ -110,12 +112,12 @@ function ActorBrowser({ types, params }: { types: ActorType[]; params: Params })
           {id === undefined ? (
             <Empty>Select an actor.</Empty>
           ) : (
-            <ActorDetail chosen={params.run} title={`${type} / ${id}`} path={`${typePath}/${encodeURIComponent(id)}`} />
+            <ActorDetail key={`${type}/${id}`} actor={{ type, id }} chosen={params.run} />
           )}
           {methods.length > 0 && (
             <ActorCall
               key={type}
-              typePath={typePath}
+              type={type}
               methods={methods}
               id={id ?? ''}
               onCalled={(called) => location.replace(link('actors', { type, prefix, id: called }))}
@@ -127,8 +129,8 @@ function ActorBrowser({ types, params }: { types: ActorType[]; params: Params })
   )
 }
 
-function ActorDetail({ title, path, chosen }: { title: string; path: string; chosen: string | undefined }) {
-  const runsPath = path.replace('v1/actors/', 'v1/runs/')
+function ActorDetail({ actor, chosen }: { actor: ActorName; chosen: string | undefined }) {
+  const path = `v1/actors/${encodeURIComponent(actor.type)}/${encodeURIComponent(actor.id)}`
   const query = useQuery(() => api<Actor>(path), [path], pollMs)
   return (
     <Loaded query={query}>
@@ -136,7 +138,9 @@ function ActorDetail({ title, path, chosen }: { title: string; path: string; cho
         <>
           <section class="card" aria-label="Actor">
             <header>
-              <h2 class="name">{title}</h2>
+              <h2 class="name">
+                {actor.type} / {actor.id}
+              </h2>
               <Badge state={lease ? 'active' : exists ? 'idle' : 'absent'} />
             </header>
             <Facts
@@ -157,11 +161,11 @@ function ActorDetail({ title, path, chosen }: { title: string; path: string; cho
               <Empty>No state is stored yet.</Empty>
             )}
           </section>
-          {chosen !== undefined && <ChosenRun path={runsPath} id={chosen} />}
+          {chosen !== undefined && <ChosenRun key={chosen} actor={actor} id={chosen} />}
           {details?.runs
             ?.filter(({ id }) => id !== chosen)
             .map((run) => (
-              <ActorRun key={run.id} run={run} path={runsPath} onChanged={query.reload} />
+              <ActorRun key={run.id} run={run} actor={actor} onChanged={query.reload} />
             ))}
           {details && <ActorDetails details={details} keys={keys} outbox={outbox} />}
           {reminders.length > 0 && (

@@ -6,6 +6,7 @@ import { escapeBytes, type JsonBytes } from '../bytes.ts'
 import { Card, Clipped, Empty, Filter, LeftOut, Loaded, Problem, Table, Tabs } from '../components/parts.tsx'
 import { bytes, count, integer, seconds } from '../format.ts'
 import { link, type Params, queryString, useQuery } from '../hooks.ts'
+import { useRights } from '../rights.tsx'
 
 interface Connection extends Readonly<Record<'id' | 'ageMs' | 'bufferedBytes', number>> {
   readonly node: string
@@ -70,17 +71,19 @@ function Connections({ params: { protocol, user } }: { params: Params }) {
   const path = `v1/clients${queryString({ protocol, user })}`
   const query = useQuery(() => api<Reply<{ count: number; clients: Connection[] }>>(path), [path], pollMs)
   const [error, setError] = useState<ApiError | undefined>(undefined)
+  const [mayKill] = useRights({ command: 'client|kill' })
   const kill = (what: string, filter: object): void => {
     if (!confirm(`Close ${what}?`)) return
     void api('v1/clients/kill', filter)
       .then(() => setError(undefined), setError)
       .finally(query.reload)
   }
-  const button = (label: string, what: string, filter: object) => (
-    <button type="button" class="small danger" onClick={() => kill(what, filter)}>
-      {label}
-    </button>
-  )
+  const button = (label: string, what: string, filter: object) =>
+    mayKill && (
+      <button type="button" class="small danger" onClick={() => kill(what, filter)}>
+        {label}
+      </button>
+    )
   const rowOf = ({ node, id, protocol, user, address, ageMs, bufferedBytes }: Connection) => [
     <Clipped key="user" text={escapeBytes(user ?? '–')} />,
     ...[protocol, address, node, id, seconds(ageMs / 1000), bytes(bufferedBytes)],

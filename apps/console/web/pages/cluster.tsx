@@ -5,7 +5,7 @@ import { useState } from 'preact/hooks'
 import { Chart } from '../components/chart.tsx'
 import { Badge, Card, Empty, Facts, Table, toneOf } from '../components/parts.tsx'
 import { Summary, stateOf, worstFirst } from '../components/summary.tsx'
-import { bytes, groupBy, integer, percent, seconds, timeOfDay } from '../format.ts'
+import { bytes, dateTime, groupBy, integer, percent, seconds } from '../format.ts'
 import { highest, isLarge, type Live, linesOf, type Replica, type Status, shardName } from '../status.ts'
 
 export function Cluster(live: Live) {
@@ -96,7 +96,7 @@ function Changes(live: Live) {
           {events.length === 0 && <Empty>Nothing has changed since this tab was opened.</Empty>}
           {events.map(({ timeMs, state, text }) => (
             <p key={timeMs + text}>
-              <time class="muted">{timeOfDay(timeMs)}</time> <i class={`dot ${toneOf(state)}`} /> {text}
+              <time class="muted">{dateTime(timeMs)}</time> <i class={`dot ${toneOf(state)}`} /> {text}
             </p>
           ))}
         </div>

@@ -1,11 +1,12 @@
 /** A Redis hash, list, set, sorted set or stream, page by page. */
 
+import { useState } from 'preact/hooks'
 import { api } from '../api.ts'
 import { escapeBytes, type JsonBytes, toJson, unescapeBytes } from '../bytes.ts'
+import { Expiry } from '../components/expiry.tsx'
 import { Facts, Loaded, Pager, Table } from '../components/parts.tsx'
 import { integer } from '../format.ts'
 import { usePages, useQuery } from '../hooks.ts'
-import { Expiry } from './expiry.tsx'
 
 interface Page {
   readonly type: string
@@ -25,6 +26,7 @@ const heads: Readonly<Record<string, readonly string[]>> = {
 
 export function Collection({ name }: { name: string }) {
   const pages = usePages(name)
+  const [ttl, setTtl] = useState('')
   const body = { key: toJson(unescapeBytes(name)), cursor: pages.cursor }
   const query = useQuery(() => api<Page>('v1/collection', body), [body])
   return (
@@ -34,7 +36,13 @@ export function Collection({ name }: { name: string }) {
         {({ type, length, expiresAt, rows, cursor }) => (
           <>
             <Facts items={{ Type: type, Elements: integer(length) }} />
-            <Expiry name={name} expiresAt={expiresAt} onChange={query.reload} />
+            <Expiry
+              keyBytes={unescapeBytes(name)}
+              expiresAt={expiresAt}
+              text={ttl}
+              onInput={setTtl}
+              onChange={query.reload}
+            />
             <Table label="Elements" head={heads[type]} rows={rows.map((row) => cellsOf(type, row))} />
             <Pager pages={pages} nextCursor={cursor} />
           </>

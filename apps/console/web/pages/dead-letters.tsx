@@ -5,6 +5,7 @@ import { type ApiError, api } from '../api.ts'
 import { Card, Problem, Table } from '../components/parts.tsx'
 import { dateTime } from '../format.ts'
 import { link, queryString, usePages, useQuery } from '../hooks.ts'
+import { Allowed, onActor } from '../rights.tsx'
 
 interface Letter {
   readonly type: string
@@ -52,12 +53,16 @@ export function DeadLetters({ scope }: { scope: { type?: string; id?: string } }
       ))}
     </details>,
     <span key="actions" class="row">
-      <button type="button" class="small" onClick={() => settle(letter, 'POST')}>
-        Resend
-      </button>
-      <button type="button" class="small danger" onClick={() => settle(letter, 'DELETE')}>
-        Drop
-      </button>
+      <Allowed to={[onActor('del', letter.type, letter.actor)]}>
+        <Allowed to={[onActor('orbit.actor', letter.type, letter.actor)]}>
+          <button type="button" class="small" onClick={() => settle(letter, 'POST')}>
+            Resend
+          </button>
+        </Allowed>
+        <button type="button" class="small danger" onClick={() => settle(letter, 'DELETE')}>
+          Drop
+        </button>
+      </Allowed>
     </span>,
   ]
   const aside = (

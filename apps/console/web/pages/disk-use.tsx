@@ -4,7 +4,7 @@ import { api } from '../api.ts'
 import { escapeBytes, type JsonBytes, toJson, unescapeBytes } from '../bytes.ts'
 import { palette } from '../components/chart.tsx'
 import { Bar, Card, Clipped, LeftOut, Loaded, Table } from '../components/parts.tsx'
-import { bytes, count } from '../format.ts'
+import { bytes, count, integer } from '../format.ts'
 import { link, useQuery } from '../hooks.ts'
 
 interface Reply extends Readonly<Record<'otherBytes' | 'hiddenBytes' | 'liveBytes' | 'diskBytes', number>> {
@@ -51,7 +51,7 @@ export function DiskUse({ prefix }: { prefix: string }) {
   )
 }
 
-function rowsOf({ prefixes, otherBytes, hiddenBytes, liveBytes }: Reply) {
+function rowsOf({ prefixes, otherBytes, hiddenBytes, liveBytes, isEstimate }: Reply) {
   const rest = Object.entries({ other: otherBytes, hidden: hiddenBytes }).map(([kind, bytes]) => ({
     kind,
     prefix: '',
@@ -63,7 +63,7 @@ function rowsOf({ prefixes, otherBytes, hiddenBytes, liveBytes }: Reply) {
     const name = <Clipped text={prefix} />
     return [
       /[:/]$/.test(prefix) ? <a href={link('storage', { prefix })}>{name}</a> : name,
-      ...[row.kind, count(row.records), bytes(row.bytes)],
+      ...[row.kind, isEstimate && row.records ? `about ${count(row.records)}` : integer(row.records), bytes(row.bytes)],
       <Bar key="bar" parts={[{ ratio: row.bytes / liveBytes, color: palette[0] }]} />,
     ]
   })

@@ -1,16 +1,22 @@
 /** The key browser. Keys appear in the address bar and in fields with the escapes of bytes.ts. */
 
 import { api } from '../api.ts'
-import { escapeBytes, percentEncode, unescapeBytes } from '../bytes.ts'
+import { escapeBytes, percentEncode, toJson, unescapeBytes } from '../bytes.ts'
+import { Creator, Editor } from '../components/editor.tsx'
 import { Empty, Filter, PagedList, Problem } from '../components/parts.tsx'
-import { bytes } from '../format.ts'
+import type { Entry } from '../entries.ts'
+import { bytes, integer } from '../format.ts'
 import { link, type Params, usePages, useQuery } from '../hooks.ts'
-import { type Entry, KeyDetail, NewKey } from './key-detail.tsx'
+import { useRecordCount } from '../keyspaces.ts'
+import { Allowed } from '../rights.tsx'
+import { plainForm } from '../value-forms.ts'
+import { Collection } from './collection.tsx'
 
 const pageKeys = 100
 /** A search stops after this many requests without a match, and goes on with Next. */
 const emptyPagesMax = 20
 const wildcard = /[*?[]/
+const space = { form: plainForm }
 
 export function Keys({ params: { prefix = '', key, create } }: { params: Params }) {
   const pages = usePages(prefix)
@@ -23,25 +29,32 @@ export function Keys({ params: { prefix = '', key, create } }: { params: Params 
       note: entry.type === 'string' ? bytes(entry.size) : entry.type,
     }
   })
-  const open = (name?: string): void => {
-    location.hash = link('keys', { prefix, key: name })
+  const open = (created: Uint8Array): void => {
+    location.hash = link('keys', { prefix, key: escapeBytes(created) })
     page.reload()
   }
   return (
     <div class="split">
       <section class="card browser" aria-label="Key list">
         <div class="row">
-          <Filter label="Key prefix or pattern" value={prefix} href={(text) => link('keys', { prefix: text, key })} />
+          <Filter
+            label="Key prefix or pattern"
+            value={prefix}
+            href={(text) => link('keys', { prefix: text, key, create })}
+          />
           {prefix !== '' && !wildcard.test(prefix) && (
             <a class="button" href={link('keys', { prefix, key: prefix })} title="Open this key, even if it is deleted">
               Open
             </a>
           )}
-          <a class="button" href={link('keys', { prefix, create: 'true' })}>
-            New key
-          </a>
+          <Allowed to={[{ command: 'set', key: toJson(unescapeBytes(prefix)), write: true }]}>
+            <a class="button" href={link('keys', { prefix, create: 'true' })}>
+              New key
+            </a>
+          </Allowed>
         </div>
-        <Problem error={page.error} />
+        <Problem error={page.error} labels={{ 'query.prefix': 'The prefix', 'query.match': 'The pattern' }} />
+        <RecordsNote />
         <PagedList
           items={items}
           current={key}
@@ -49,7 +62,7 @@ export function Keys({ params: { prefix = '', key, create } }: { params: Params 
           nextCursor={page.data?.cursor}
           empty={
             prefix === ''
-              ? 'There are no keys yet.'
+              ? 'There are no plain keys.'
               : page.data?.cursor
                 ? 'No match so far. Next searches on.'
                 : 'No key matches.'
@@ -57,8 +70,19 @@ export function Keys({ params: { prefix = '', key, create } }: { params: Params 
         />
       </section>
       <div class="stack">
-        {create !== undefined && <NewKey prefix={prefix} onCreated={open} />}
-        {key !== undefined && <KeyDetail key={key} name={key} onChange={page.reload} />}
+        {create !== undefined && (
+          <Creator space={space} initial={{ name: prefix, text: '' }} keyOf={unescapeBytes} onCreated={open} />
+        )}
+        {key !== undefined && (
+          <Editor
+            key={key}
+            space={space}
+            name={key}
+            keyBytes={unescapeBytes(key)}
+            collection={<Collection name={key} />}
+            onChange={page.reload}
+          />
+        )}
         {create === undefined && key === undefined && (
           <Empty>
             Select a key. <kbd>↑</kbd> and <kbd>↓</kbd> move through the list.
@@ -66,6 +90,16 @@ export function Keys({ params: { prefix = '', key, create } }: { params: Params 
         )}
       </div>
     </div>
+  )
+}
+
+function RecordsNote() {
+  const records = useRecordCount()
+  if (!records) return null
+  return (
+    <p class="muted">
+      <a href={link('data')}>Records in keyspaces: {integer(records)}</a>
+    </p>
   )
 }
 

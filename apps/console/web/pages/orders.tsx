@@ -5,6 +5,7 @@ import { Chart } from '../components/chart.tsx'
 import { Bar, Card, Empty, Loaded, Stats, Table, Tabs } from '../components/parts.tsx'
 import { count, type Format, integer } from '../format.ts'
 import { link, type Params, useQuery } from '../hooks.ts'
+import { Order, OrderFinder } from './order.tsx'
 
 interface Level {
   readonly price: string
@@ -42,13 +43,18 @@ export function Orders({ params }: { params: Params }) {
         if (instrument === undefined) return <Empty>There are no instruments that you may see.</Empty>
         return (
           <>
-            <Tabs
-              label="Instruments"
-              names={instruments.map(({ name }) => name)}
-              current={instrument.name}
-              href={(name) => link('orders', { instrument: name })}
-            />
+            <div class="row wrap spread">
+              <Tabs
+                label="Instruments"
+                names={instruments.map(({ name }) => name)}
+                current={instrument.name}
+                href={(name) => link('orders', { instrument: name })}
+              />
+              <OrderFinder instrument={instrument.name} id={params.order} />
+            </div>
+            {params.order !== undefined && <Order instrument={instrument.name} id={params.order} />}
             <Book {...instrument} />
+            {params.order === undefined && <Order instrument={instrument.name} id={undefined} />}
           </>
         )
       }}

@@ -1,11 +1,11 @@
 /** `orbit plan` as a form. The inputs live in the address bar, so a plan can be shared as a link. */
 
 import { useRef } from 'preact/hooks'
-import { api } from '../api.ts'
+import { api, mistake } from '../api.ts'
 import { palette } from '../components/chart.tsx'
 import { Bar, Card, Problem, Stats, Table } from '../components/parts.tsx'
 import { integer, percent } from '../format.ts'
-import { link, type Params, useQuery } from '../hooks.ts'
+import { type Params, useQuery } from '../hooks.ts'
 
 interface Plan {
   readonly figures: Readonly<Record<string, { readonly text: string }>>
@@ -14,21 +14,32 @@ interface Plan {
   readonly helmValues?: string
 }
 
-/** Label and initial value, by input id. */
-const fields: Readonly<Record<string, readonly [string, string]>> = {
+/** Label, initial value and, if a bare number would be ambiguous, what the text must contain, by input id. */
+const fields: Readonly<Record<string, readonly [label: string, initial: string, unit?: RegExp]>> = {
   'data.keys': ['Keys', '1 billion'],
-  'data.value_bytes': ['Value size', '500 B'],
-  'workload.operations_per_day': ['Operations', '20000/s'],
-  'workload.read_share': ['Reads', '70%'],
+  'data.value_bytes': ['Value size', '500 B', /b|^\D*$/i],
+  'workload.operations_per_day': ['Operations', '20000/s', /\/|^\D*$/],
+  'workload.read_share': ['Reads', '70%', /[%/.]|^\D*$/],
   'workload.peak_factor': ['Peak over average', '3'],
   'growth.keys_per_day': ['New keys per day', '1 million'],
   'storage.replicas': ['Replicas', '3'],
   'storage.backend': ['Backend', 'mmap'],
 }
 
+const labels = Object.fromEntries(Object.entries(fields).map(([id, [label]]) => [id, label]))
+const inRequest = Object.fromEntries(Object.entries(labels).map(([id, label]) => [`body.inputs.${id}`, label]))
+
+async function planFor(inputs: Readonly<Record<string, string>>): Promise<Plan> {
+  for (const [id, [, initial, unit]] of Object.entries(fields)) {
+    if (inputs[id].trim() === '') throw mistake(`${id} is empty; enter an amount such as ${initial}.`)
+    if (unit?.test(inputs[id]) === false) throw mistake(`${id} needs a unit, as in ${initial}.`)
+  }
+  return api('v1/plan', { inputs })
+}
+
 export function Planner({ params }: { params: Params }) {
   const inputs = Object.fromEntries(Object.entries(fields).map(([id, [, initial]]) => [id, params[id] ?? initial]))
-  const query = useQuery(() => api<Plan>('v1/plan', { inputs }), [inputs])
+  const query = useQuery(() => planFor(inputs), [inputs])
   // The last plan stays while the next one loads.
   const plan = useRef<Plan | undefined>(undefined)
   plan.current = query.error ? undefined : (query.data ?? plan.current)
@@ -39,14 +50,16 @@ export function Planner({ params }: { params: Params }) {
           <label key={id}>
             {label}
             <input
-              defaultValue={inputs[id]}
+              value={inputs[id]}
               aria-invalid={query.error?.message.includes(`${id} `)}
-              onInput={(event) => location.replace(link('planner', { ...params, [id]: event.currentTarget.value }))}
+              onInput={(event) =>
+                location.replace(`#/planner?${new URLSearchParams({ ...inputs, [id]: event.currentTarget.value })}`)
+              }
             />
           </label>
         ))}
       </section>
-      <Problem error={query.error} />
+      <Problem error={query.error} labels={{ ...labels, ...inRequest }} />
       {plan.current && <Result {...plan.current} />}
     </>
   )

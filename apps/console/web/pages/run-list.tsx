@@ -4,7 +4,7 @@ import { api } from '../api.ts'
 import { Card, Empty, Loaded, Pager, Problem, Table, Tabs } from '../components/parts.tsx'
 import { dateTime, integer } from '../format.ts'
 import { link, type Params, queryString, usePages, useQuery } from '../hooks.ts'
-import { ActorRun, type Run, waitOf } from './actor-runs.tsx'
+import { type ActorName, ActorRun, type Run, runPath, waitOf } from './actor-runs.tsx'
 
 interface RunPage {
   readonly runs: readonly (Run & { readonly actor: string; readonly startedAt: number })[]
@@ -20,12 +20,15 @@ const ages: Readonly<Record<string, string>> = {
 }
 
 export function RunList({ type, params }: { type: string; params: Params }) {
-  const { age = 'any age', status = 'waiting' } = params
+  const { age = 'any age' } = params
   const filter = { type, olderThan: Object.hasOwn(ages, age) ? ages[age] : '' }
-  const pages = usePages(`${type} ${age} ${status}`)
   const countsPath = `v1/run-counts${queryString(filter)}`
-  const pagePath = `v1/runs${queryString({ ...filter, status, limit: '10', cursor: pages.cursor })}`
   const { data: counts = {} } = useQuery(() => api<Record<string, number>>(countsPath), [countsPath], pollMs)
+  // A failed run needs an operator, so it comes first.
+  const { status = ['failed', 'waiting', ...Object.keys(counts)].find((name) => counts[name] > 0) ?? 'waiting' } =
+    params
+  const pages = usePages(`${type} ${age} ${status}`)
+  const pagePath = `v1/runs${queryString({ ...filter, status, limit: '10', cursor: pages.cursor })}`
   const page = useQuery(() => api<RunPage>(pagePath), [pagePath], pollMs)
   if (params.age === undefined && Object.values(counts).every((count) => count === 0)) return null
   const labelOf = (name: string): string => `${name} ${integer(counts[name] ?? 0)}`
@@ -34,12 +37,12 @@ export function RunList({ type, params }: { type: string; params: Params }) {
       {run.actor} / {run.id}
     </a>,
     run.method,
-    dateTime(run.startedAt),
+    <time key="time">{dateTime(run.startedAt)}</time>,
     run.error ?? waitOf(run),
   ])
   return (
     <Card title={`Runs of ${type}`}>
-      <div class="row spread">
+      <div class="row wrap spread">
         <Tabs
           label="Status of runs"
           names={Object.keys(counts).map(labelOf)}
@@ -61,13 +64,13 @@ export function RunList({ type, params }: { type: string; params: Params }) {
   )
 }
 
-/** A run that the list has linked to, which may have finished. `path` is that of its actor's runs. */
-export function ChosenRun({ path, id }: { path: string; id: string }) {
-  const query = useQuery(() => api<{ run?: Run }>(`${path}/${encodeURIComponent(id)}/latest`), [path, id], pollMs)
+/** A run that the list has linked to, which may have finished. */
+export function ChosenRun({ actor, id }: { actor: ActorName; id: string }) {
+  const query = useQuery(() => api<{ run?: Run }>(`${runPath(actor, id)}/latest`), [actor, id], pollMs)
   return (
     <Loaded query={query}>
       {({ run }) =>
-        run ? <ActorRun run={run} path={path} onChanged={query.reload} /> : <Empty>The run is no longer kept.</Empty>
+        run ? <ActorRun run={run} actor={actor} onChanged={query.reload} /> : <Empty>The run is no longer kept.</Empty>
       }
     </Loaded>
   )

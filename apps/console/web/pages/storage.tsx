@@ -3,8 +3,9 @@
 import { api } from '../api.ts'
 import { palette } from '../components/chart.tsx'
 import { Bar, Card, Loaded, Stats, Table } from '../components/parts.tsx'
-import { bytes, count, integer, percent, sum } from '../format.ts'
+import { bytes, integer, percent, sum } from '../format.ts'
 import { type Params, useQuery } from '../hooks.ts'
+import { useRecordCount } from '../keyspaces.ts'
 import { type MetricSample, total, useMetrics } from '../metrics.ts'
 import { DiskUse } from './disk-use.tsx'
 
@@ -26,6 +27,7 @@ const tiers = [
 export function Storage({ params }: { params: Params }) {
   const stats = useQuery(() => api<ShardStats>('v1/stats'), [], pollMs)
   const metrics = useMetrics('orbit_index_bytes', 'orbit_storage_', 'orbit_disk_')
+  const records = useRecordCount()
   const keys =
     stats.data?.unavailableShards.length === 0 ? sum(stats.data.shards.map((shard) => shard.keys)) : undefined
   return (
@@ -34,7 +36,8 @@ export function Storage({ params }: { params: Params }) {
         <>
           <Stats
             items={{
-              Keys: count(keys),
+              Keys: integer(keys),
+              'Records in keyspaces': integer(records),
               'Index in memory': bytes(total(samples, 'orbit_index_bytes')),
               ...Object.fromEntries(tiers.map(({ label, tier }) => [label, bytes(tierBytes(samples, { tier }))])),
             }}

@@ -1,7 +1,7 @@
 /** The actors that the demo's nodes host. */
 
-import { defineActor } from '@orbitkv/actors'
-import { minute } from '@orbitkv/base'
+import { defineActor, TerminalError } from '@orbitkv/actors'
+import { minute, second } from '@orbitkv/base'
 
 const cartItemsMax = 8
 
@@ -15,6 +15,33 @@ export const Cart = defineActor({
     },
     abandon(ctx): void {
       ctx.state.items = []
+    },
+  },
+})
+
+/** Each shipment is a run. It waits for its courier's signal, and fails if it has no address. */
+export const Shipment = defineActor({
+  name: 'shipment',
+  state: () => ({ status: 'new', address: '' }),
+  internal: ['deliver'],
+  methods: {
+    send(ctx, address: string): void {
+      ctx.state.address = address
+      if (ctx.runs().length === 0) ctx.start('deliver')
+    },
+    arrive(ctx): void {
+      ctx.notify('deliver', 'arrival')
+    },
+    async deliver(ctx): Promise<void> {
+      await ctx.step('pack', () => `parcel ${ctx.id}`)
+      await ctx.step('print the label', () => {
+        if (ctx.state.address === '') throw new TerminalError('the shipment has no address')
+        return ctx.state.address
+      })
+      ctx.state.status = 'on its way'
+      await ctx.waitFor('arrival')
+      await ctx.sleep(second)
+      ctx.state.status = 'delivered'
     },
   },
 })

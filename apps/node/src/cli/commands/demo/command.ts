@@ -7,7 +7,7 @@ export const demoCommand: Command = {
   name: 'demo',
   summary: 'try a local cluster with sample traffic and the console',
   description: [
-    'Starts three nodes on this machine, sends them sample traffic, and prints the address of the console. Kill a node to watch a failover; it is restarted after 10 s.',
+    'Starts three nodes on this machine, gives them a typed keyspace, actors with runs and sample traffic, and prints the address of the console. Kill a node to watch a failover; it is restarted after 10 s.',
     'It ignores orbit.toml, --config and ORBIT_* variables. Its data is in a temporary directory, which is deleted when it stops.',
   ],
   operands: [],

@@ -10,7 +10,7 @@ import { parseArguments } from '../../args/parse.ts'
 import type { Context } from '../../context.ts'
 import { clusterCommand } from '../cluster/command.ts'
 import { dev, type Started } from '../cluster/dev.ts'
-import { seedCollections, seedEtcd } from './samples.ts'
+import { seedApplication, seedCollections, seedEtcd } from './samples.ts'
 import { midCents, Traffic } from './traffic.ts'
 
 export async function demo(context: Context): Promise<number> {
@@ -33,6 +33,7 @@ export async function demo(context: Context): Promise<number> {
         traffic.seed(),
         seedCollections(nodes[0].redis.url, context.clock),
         seedEtcd(nodes[0].etcd.url),
+        seedApplication(nodes[0].http.url, context.clock),
       ])
       await announce(context, coordinator.url, nodes)
       await traffic.run()
@@ -73,6 +74,7 @@ function announce({ output, json }: Context, coordinator: string, started: reado
     '',
     ...table([
       ['write a key', `redis-cli -p ${started[0].redis.port} set greeting hello`],
+      ['list records', `orbit scan --url ${nodes[0].http} --keyspace issues --limit 5`],
       // Do not suggest killing the first node, which serves the console.
       ['watch a failover', `kill -9 ${nodes[1].pid}   (${nodes[1].id}; it returns after 10 s)`],
     ]),

@@ -1,0 +1,213 @@
+/** The records of a keyspace as a table, by key or by an index. The address holds the order, the range and the page. */
+
+import type { KeyspaceView, StoredIndex } from '@orbitkv/store/stored'
+import { useState } from 'preact/hooks'
+import { type ApiError, labelled } from '../api.ts'
+import { escapeBytes, fromJson, isPlainText } from '../bytes.ts'
+import { Empty, Filter, Loaded, Problem, Table } from '../components/parts.tsx'
+import { dateTime } from '../format.ts'
+import { link, type Params, useQuery } from '../hooks.ts'
+import { loadRecords, type RecordPage } from '../keyspaces.ts'
+import { Allowed } from '../rights.tsx'
+import { formOf } from '../value-forms.ts'
+
+const columnsMax = 12
+const cellCharsMax = 200
+
+export function Records({ view, params, edits }: { view: KeyspaceView; params: Params; edits: number }) {
+  const { prefix = '', from = '', reverse, cursor } = params
+  const index = params.index === undefined ? undefined : view.index(params.index)
+  const obstacle = index ? view.progressOf(index) : params.index && 'it does not exist'
+  const query = useQuery(
+    async () => (obstacle ? undefined : loadRecords(view, index, params)),
+    [index?.name, !obstacle, prefix, from, reverse, cursor],
+    undefined,
+    edits,
+  )
+  const href = (changed: Params): string => link('data', { ...params, cursor: undefined, ...changed })
+  const isTuple = index !== undefined || /tuple$/.test(view.named.keyCodec)
+  // Only after a tuple's prefix can a bound follow.
+  const hasPrefix = isTuple || (view.key?.prefixEnd !== undefined && from === '')
+  const hasFrom = isTuple || prefix === ''
+  const hint = index ? indexHintOf(view, index) : keyHintOf(view)
+  const turn = (name: string, to: string | undefined) => (
+    <button type="button" aria-disabled={!to} onClick={() => to && location.assign(href({ cursor: to }))}>
+      {name}
+    </button>
+  )
+  return (
+    <section class="card" aria-label="Records">
+      <div class="row wrap controls">
+        <label>
+          Order
+          <select
+            value={params.index ?? ''}
+            onChange={({ currentTarget: { value } }) => location.assign(href({ index: value, prefix: '', from: '' }))}
+          >
+            <option value="">Key</option>
+            {view.stored.indexes.map((one) => (
+              <option key={one.name}>{view.nameOf(one)}</option>
+            ))}
+          </select>
+        </label>
+        {hasPrefix && (
+          <div>
+            <span class="muted">Prefix</span>
+            <Filter label="Prefix" hint={hint} value={prefix} href={(text) => href({ prefix: text })} />
+          </div>
+        )}
+        {hasFrom && (
+          <div>
+            <span class="muted">From</span>
+            <Filter
+              label="From"
+              hint={prefix ? 'next element' : hint}
+              value={from}
+              href={(text) => href({ from: text })}
+            />
+          </div>
+        )}
+        <a class="button" href={href({ reverse: reverse ? '' : 'true' })} title="Reverse the order">
+          {reverse ? '↓ Descending' : '↑ Ascending'}
+        </a>
+      </div>
+      <div class="row wrap">
+        {turn('Previous', query.data?.previous)}
+        {turn('Next', query.data?.cursor)}
+        <button type="button" onClick={query.reload}>
+          Reload
+        </button>
+        <Opener view={view} params={params} />
+      </div>
+      {obstacle && <Empty>This index cannot be read: {obstacle}.</Empty>}
+      {!obstacle && (
+        <Loaded query={query}>
+          {(page) =>
+            page?.entries.length ? (
+              <RecordTable view={view} index={index} page={page} params={params} />
+            ) : (
+              <Empty>{emptyText(params, isTuple)}</Empty>
+            )
+          }
+        </Loaded>
+      )}
+    </section>
+  )
+}
+
+function emptyText({ prefix, from, cursor }: Params, isTuple: boolean): string {
+  if (prefix && isTuple)
+    return 'No record matches. A prefix matches whole elements; to find the start of a text, use From.'
+  return prefix || from || cursor ? 'No record matches.' : 'There are no records.'
+}
+
+/** Opens a record by its key, even a deleted one, or the form for a new one. */
+function Opener({ view, params }: { view: KeyspaceView; params: Params }) {
+  const [error, setError] = useState<ApiError | undefined>(undefined)
+  const open = (event: SubmitEvent): void => {
+    event.preventDefault()
+    const text = new FormData(event.currentTarget as HTMLFormElement).get('key') as string
+    try {
+      const key = view.keyJson(labelled('Key to open', () => view.keyFrom(text)))
+      location.assign(link('data', { ...params, key, create: undefined }))
+      setError(undefined)
+    } catch (failure) {
+      setError(failure as ApiError)
+    }
+  }
+  return (
+    <>
+      <form class="row end" onSubmit={open}>
+        <input name="key" aria-label="Key to open" placeholder="Key to open" size={9} required spellcheck={false} />
+        <button type="submit">Open</button>
+        {view.ownCode === undefined && (
+          <Allowed to={[{ command: 'set', keyspace: view.named, key: '', write: true }]}>
+            <a class="button" href={link('data', { ...params, key: undefined, create: 'true' })}>
+              New record
+            </a>
+          </Allowed>
+        )}
+      </form>
+      <Problem error={error} />
+    </>
+  )
+}
+
+function RecordTable({
+  view,
+  index,
+  page,
+  params,
+}: {
+  view: KeyspaceView
+  index?: StoredIndex
+  page: RecordPage
+  params: Params
+}) {
+  const form = formOf(view)
+  const objects = page.entries.map(({ value }) =>
+    view.holdsJson ? objectOf(view.valueJson(fromJson(value))) : undefined,
+  )
+  const leading = index?.fields?.map((path) => path.split('.')[0]) ?? []
+  const found = objects.flatMap((object) => Object.keys(object ?? {}))
+  const names = [...new Set([...leading, ...found])].slice(0, columnsMax)
+  const hasValues = objects.includes(undefined)
+  const rows = page.entries.map(({ key, value }, at) => {
+    const json = view.keyJson(key)
+    const object = objects[at]
+    return [
+      <a key="key" href={link('data', { ...params, key: json, create: undefined })} aria-current={json === params.key}>
+        <Cell text={view.keyText(key) || '""'} />
+      </a>,
+      ...names.map((name) => object && Object.hasOwn(object, name) && <Cell key={name} text={textOf(object[name])} />),
+      ...(hasValues ? [!object && <Cell key="value" text={form.summaryOf(value)} />] : []),
+    ]
+  })
+  return (
+    <Table
+      label="Records"
+      head={['Key', ...names.map((name) => name || '""'), ...(hasValues ? ['Value'] : [])]}
+      rows={rows}
+    />
+  )
+}
+
+function Cell({ text }: { text: string }) {
+  const start = text.slice(0, cellCharsMax)
+  const shown = isPlainText(start) && !start.includes('\n') ? start : escapeBytes(start)
+  return (
+    <code class="cell" title={shown}>
+      {shown}
+    </code>
+  )
+}
+
+/** The members of a readable value, if it is a plain object. */
+function objectOf(json: string): Record<string, unknown> | undefined {
+  return /^\{\s*"(?!\$)/.test(json) ? JSON.parse(json) : undefined
+}
+
+function textOf(member: unknown): string {
+  if (typeof member === 'string') return member
+  const [[tag, inner] = [], other] = Object.entries(Object(member))
+  if (other === undefined && tag === '$date') return dateTime(Date.parse(String(inner)))
+  if (other === undefined && (tag === '$bigint' || tag === '$number')) return String(inner)
+  if (other === undefined && (tag === '$set' || tag === '$map')) return JSON.stringify(inner)
+  return JSON.stringify(member)
+}
+
+export function keyHintOf({ named: { keyCodec } }: KeyspaceView): string {
+  return /tuple$/.test(keyCodec)
+    ? '["acme", 7]'
+    : /^(utf8|bytes)$/.test(keyCodec)
+      ? 'text'
+      : /\d/.test(keyCodec)
+        ? 'a number'
+        : ''
+}
+
+function indexHintOf(view: KeyspaceView, index: StoredIndex): string {
+  const isLocal = view.named.keyCodec.startsWith('partitioned') && !view.traitsOf(index).includes('global')
+  const parts = [...(isLocal ? ['partition'] : []), ...(index.fields ?? ['index key'])]
+  return parts.length > 1 ? `[${parts.join(', ')}]` : parts[0]
+}
