@@ -113,13 +113,17 @@ describe('durations', () => {
       ['1h', hour],
       ['1.5H', 1.5 * hour],
       ['7d', 7 * day],
+      ['30 days', 30 * day],
+      ['30d 0h', 30 * day],
+      ['1m 31s', 91 * second],
       ['0', 0],
     ]
     for (const [text, ms] of cases) assert.equal(parseDuration(text), ms, text)
   })
 
   test('other text is rejected', () => {
-    for (const text of [...notAmounts, '5KiB', '1w']) assert.equal(parseDuration(text), undefined, text)
+    for (const text of [...notAmounts, '5KiB', '1w', '1h 30', '1d 6M'])
+      assert.equal(parseDuration(text), undefined, text)
     for (const name of inherited) assert.equal(parseDuration(`1${name}`), undefined, name)
   })
 

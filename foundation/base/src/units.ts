@@ -33,6 +33,14 @@ export const durationUnits: Readonly<Record<string, number>> = {
   min: minute,
   h: hour,
   d: day,
+  second,
+  seconds: second,
+  minute,
+  minutes: minute,
+  hour,
+  hours: hour,
+  day,
+  days: day,
 }
 
 /** Parses a size such as `64MiB`, `1 GB` or `4096` into bytes. Returns undefined if the text is invalid. */
@@ -41,11 +49,16 @@ export function parseBytes(text: string): number | undefined {
 }
 
 /**
- * Parses a duration such as `100ms`, `5 s`, `1h` or `250` (ms) into milliseconds. Returns undefined if it is invalid,
+ * Parses a duration such as `100ms`, `30 days`, `1h 30m` or `250` (ms) into milliseconds. Returns undefined if it is invalid,
  * as `6M` is, which could mean months.
  */
 export function parseDuration(text: string): number | undefined {
-  return /M\s*$/.test(text) ? undefined : parseAmount(text, { '': 1, ...durationUnits })
+  const [first, rest] = text.split(/(?<=[a-z])\s*(?=\d)(.*)/s)
+  const ms = /M\s*$/.test(first) ? undefined : parseAmount(first, { '': 1, ...durationUnits })
+  if (ms === undefined || rest === undefined) return ms
+  // This is the form of `formatDuration`.
+  const more = /M\s*$/.test(rest) ? undefined : parseAmount(rest, durationUnits)
+  return more === undefined ? undefined : ms + more
 }
 
 /** Whether the text is a number that would need a unit. Zero needs none. */

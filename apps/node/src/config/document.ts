@@ -34,10 +34,15 @@ export function readDocument(path: string, language: 'TOML' | 'JSON', errors: Do
   const value = parse(text, language, errors)
   const problem = exceededLimit(value)
   if (problem !== undefined) throw errors.unreadable(problem)
-  // Invalid UTF-8 is harmless in comments, so check only the values.
-  if (exactText(bytes) === undefined && JSON.stringify(value).includes('\ufffd'))
-    throw errors.unreadable('a value is not UTF-8; save the file as UTF-8')
+  if (hasInvalidText(bytes, value)) throw errors.unreadable(invalidText)
   return { text, value }
+}
+
+export const invalidText = 'a value is not UTF-8; save the file as UTF-8'
+
+/** Invalid UTF-8 is harmless in comments, so this checks only the values that were parsed from the bytes. */
+export function hasInvalidText(bytes: Uint8Array, value: unknown): boolean {
+  return exactText(bytes) === undefined && JSON.stringify(value).includes('\ufffd')
 }
 
 function parse(text: string, language: 'TOML' | 'JSON', errors: DocumentErrors): unknown {

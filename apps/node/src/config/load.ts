@@ -7,7 +7,15 @@
 
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { assert, isBareNumber, messageOf, nearest, valueWithoutSecrets, withoutSecrets } from '@orbitkv/base'
+import {
+  assert,
+  formatDuration,
+  isBareNumber,
+  messageOf,
+  nearest,
+  valueWithoutSecrets,
+  withoutSecrets,
+} from '@orbitkv/base'
 import { cliErrors } from '../errors.ts'
 import { escapeText } from '../text.ts'
 import { applyBackendDirectory } from './backend-keys.ts'
@@ -176,9 +184,9 @@ class Reading {
   fault(fault: ConfigFault): void {
     const key = this.#keys.get(fault.key)
     // Hide the value of an unknown key too, since it may be a secret under a mistyped name.
-    const isShown = key !== undefined && !key.isSecret && !isTable(fault.value)
+    const isShown = key !== undefined && !key.isSecret && ![fault.value].flat(Number.POSITIVE_INFINITY).some(isTable)
     const value = typeof fault.value === 'string' ? valueWithoutSecrets(fault.value) : fault.value
-    const shown = Array.isArray(value) ? value.map((part) => valueWithoutSecrets(String(part))) : value
+    const shown = isShown && Array.isArray(value) ? value.map((part) => valueWithoutSecrets(String(part))) : value
     this.#faults.push({ ...fault, value: isShown ? shown : undefined, fault: withoutSecrets(fault.fault) })
   }
 
@@ -189,7 +197,7 @@ class Reading {
     const refuse = (fault: string): void => this.fault({ key: path, value: raw, origin, fault })
     // A flag has been parsed already.
     if (origin.kind !== 'flag' && lacksUnit(key, raw)) refuse(`needs a unit, as in "${raw}ms", "${raw}s" or "${raw}d"`)
-    else if ('fault' in parsed) refuse(parsed.fault)
+    else if ('fault' in parsed) refuse(key.setting.kind === 'duration' ? withDuration(parsed.fault) : parsed.fault)
     else if (!origin.isUnsetIfDefault || parsed.value !== key.setting.default) {
       let { value } = parsed
       try {
@@ -235,7 +243,7 @@ class Reading {
 /** The name of a setting may give the unit instead. The S3 timeout is in seconds, as its description says. */
 function lacksUnit({ path, setting }: ConfigKey, raw: unknown): boolean {
   const hasOwnUnit = /_ms(_|$)/.test(path) || path === 'persistence.s3.connection_timeout'
-  return setting.kind === 'duration' && !hasOwnUnit && isBareNumber(String(raw))
+  return setting.kind === 'duration' && !hasOwnUnit && typeof raw !== 'object' && isBareNumber(String(raw))
 }
 
 interface ConfigFile {
@@ -301,6 +309,11 @@ function nearestKey(path: string): string | undefined {
     if (near !== undefined) return among[names.indexOf(near)]?.path
   }
   return undefined
+}
+
+/** Shows a limit in the form in which a duration is written. */
+function withDuration(fault: string): string {
+  return fault.replace(/(?<=^must be at (?:least|most) )\d+$/, (ms) => formatDuration(Number(ms)))
 }
 
 function splitPath(path: string): { section: string; name: string } {

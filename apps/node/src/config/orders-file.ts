@@ -11,6 +11,7 @@ import {
   ruleNames,
 } from '@orbitkv/orders'
 import { parse, TomlError } from 'smol-toml'
+import { hasInvalidText, invalidText } from './document.ts'
 import { readOperatorFile } from './operator-file.ts'
 import { settlePath } from './paths.ts'
 
@@ -49,7 +50,10 @@ const ruleByKey = new Map(ruleNames.map((name) => [snakeCase(name), name]))
  */
 export function readOrdersFile(path: string): OrdersFile {
   try {
-    return interpret(parse(readOperatorFile(path).toString()), path)
+    const bytes = readOperatorFile(path)
+    const document = parse(bytes.toString())
+    if (hasInvalidText(bytes, document)) throw new Error(invalidText)
+    return interpret(document, path)
   } catch (error) {
     const location = error instanceof TomlError ? `${path}:${error.line}` : path
     const reason = error instanceof OrbitError ? error.details.problem : messageOf(error).split('\n', 1)[0]

@@ -15,6 +15,10 @@ export function isPath(key: string, value: unknown): value is string {
  * if the path leads somewhere only from the working directory, since its author must have meant that place.
  */
 export function settlePath(written: string, file: string | undefined, folder: string): string {
+  if (/[\b\t\n\f\r]/.test(written))
+    throw new Error(
+      "the path has a control character; in TOML, write a Windows path in single quotes, as in 'D:\\data'",
+    )
   if (/^~([\\/]|$)/.test(written)) {
     const literal = resolve(folder, written)
     return unlessMistaken(join(homedir(), written.slice(1)), literal, '`~` is the home directory')

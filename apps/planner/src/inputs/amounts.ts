@@ -8,6 +8,8 @@ import { type Unit, unit } from '../model/units.ts'
 
 const byteNames: Readonly<Record<string, number>> = {
   b: 1,
+  byte: 1,
+  bytes: 1,
   kb: 1e3,
   mb: 1e6,
   gb: 1e9,
@@ -19,6 +21,10 @@ const byteNames: Readonly<Record<string, number>> = {
   gib: 1024 ** 3,
   tib: 1024 ** 4,
   pib: 1024 ** 5,
+  ki: 1024,
+  mi: 1024 ** 2,
+  gi: 1024 ** 3,
+  ti: 1024 ** 4,
   kbit: 1e3 / 8,
   mbit: 1e6 / 8,
   gbit: 1e9 / 8,
@@ -29,8 +35,6 @@ const timeNames: Readonly<Record<string, number>> = {
   us: 1e-6,
   µs: 1e-6,
   ...Object.fromEntries(Object.entries(durationUnits).map(([name, ms]) => [name, ms / second])),
-  day: 86_400,
-  days: 86_400,
 }
 const monthSeconds = 30 * 86_400
 const yearSeconds = 365 * 86_400
@@ -38,7 +42,7 @@ const yearSeconds = 365 * 86_400
 const periods = new Map([
   // In a rate, `/m` could be a minute or a month.
   ...Object.entries(timeNames).filter(([name]) => name !== 'm'),
-  ...Object.entries({ sec: 1, second: 1, minute: 60, hr: 3600, hour: 3600, week: 7 * 86_400 }),
+  ...Object.entries({ sec: 1, hr: 3600, week: 7 * 86_400 }),
   ...Object.entries({ mo: monthSeconds, month: monthSeconds, y: yearSeconds, year: yearSeconds }),
 ])
 const countNames: Readonly<Record<string, number>> = {
@@ -74,6 +78,13 @@ export function readAmount(raw: unknown, unitText: string): Amount {
   const [, minus, digits = '', name = '', rate = ''] = match
   if (digits.includes(',') && !/^-?[1-9]\d{0,2}(,\d{2,3})*,\d{3}([.e]|$)/.test(digits))
     return { fault: 'has a comma that does not separate thousands; write decimals with a point, as in 1.5' }
+  if (
+    name === '' &&
+    namesFor(wanted) === countNames &&
+    !unitText.startsWith('$') &&
+    /^[1-9]\d{0,2}\.\d{3}$/.test(digits)
+  )
+    return { fault: 'has a point that may separate thousands; leave it out, or write a further decimal' }
   const number = Number(`${minus}${digits.replaceAll(/[,_]/g, '')}`)
   if (wanted.get('s') === 1 && written.endsWith('M')) return { fault: 'could mean minutes or months; write min or d' }
   const factor = factorOf(name, wanted)

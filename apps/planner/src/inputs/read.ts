@@ -163,7 +163,9 @@ class Reading {
       return
     }
     const value = amount.value * (alias?.factor ?? 1)
-    if (value < spec.min) fault(`must be at least ${shownInput(spec.id, spec.min)}`)
+    if (spec.id === 'growth.operations_per_year' && value >= 5 && !/[%x]\s*$/.test(String(raw)))
+      fault(`would be ${100 * value}%; write a percentage, such as "${value}%"`)
+    else if (value < spec.min) fault(`must be at least ${shownInput(spec.id, spec.min)}`)
     else if (value > spec.max) fault(`must be at most ${shownInput(spec.id, spec.max)}`)
     else if (spec.isWhole === true && !Number.isInteger(value)) fault('must be a whole number')
     else {
