@@ -20,6 +20,7 @@ import type { Bench, BenchOptions } from './harness/bench.ts'
 import { describeMachine } from './harness/machine.ts'
 import { formatJson, formatReport, meetsEveryTarget, type Report } from './harness/report.ts'
 import { http } from './http/main.ts'
+import { importing } from './import/main.ts'
 import { orders } from './orders/main.ts'
 import { overload } from './overload/main.ts'
 import { redis } from './redis/main.ts'
@@ -37,6 +38,7 @@ const benches: readonly Bench[] = [
   cold,
   size,
   start,
+  importing,
   redis,
   aged,
   steady,

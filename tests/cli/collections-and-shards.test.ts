@@ -69,7 +69,7 @@ test('with several workers, an import reaches every shard, and scan and export r
   const client = await RawClient.connect(server.port)
   await client.call('HSET', 'key:0001:hash', 'field', 'value')
   client.close()
-  const exported = await orbitOk(['export', 'out.ndjson', ...where], { folder })
+  const exported = await orbitOk(['export', 'out.ndjson', '--plain', ...where], { folder })
   assert.match(exported.stdout + exported.stderr, /1 key/)
   const records = readFileSync(join(folder, 'out.ndjson'), 'utf8').trimEnd().split('\n')
   const found = records.map((line) => JSON.parse(line) as { key: string; value: string; expires_at?: number })

@@ -4,7 +4,7 @@
  * file or of the LevelDB directory prints `held` and waits for SIGINT or SIGTERM.
  */
 
-import { open } from 'node:fs/promises'
+import { ReadStream } from 'node:fs'
 import { setImmediate } from 'node:timers/promises'
 import { ClassicLevel } from 'classic-level'
 
@@ -31,10 +31,13 @@ function holdingTheEnd(read, isEnd) {
   }
 }
 
-const handle = await open(import.meta.filename)
-const files = Object.getPrototypeOf(handle)
-files.read = holdingTheEnd(files.read, ({ bytesRead }) => bytesRead === 0)
-await handle.close()
+const iterate = ReadStream.prototype[Symbol.asyncIterator]
+ReadStream.prototype[Symbol.asyncIterator] = function () {
+  const blocks = iterate.call(this)
+  return Object.assign(blocks, {
+    next: holdingTheEnd(blocks.next.bind(blocks, undefined), ({ done }) => done === true),
+  })
+}
 
 const { iterator } = ClassicLevel.prototype
 Object.assign(ClassicLevel.prototype, {

@@ -1,4 +1,4 @@
-/** Files whose quotes are text, and the messages where that is unclear. */
+/** What stops an import before its first write: unclear quotes and escapes, and records that would replace others. */
 
 import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
@@ -9,12 +9,14 @@ import { temporaryFolder } from '../support/files.ts'
 
 async function load(t: TestContext, file: string, text: string, ...flags: string[]) {
   const folder = temporaryFolder(t).path
-  writeFileSync(`${folder}/${file}`, text)
+  const write = (content: string) => writeFileSync(`${folder}/${file}`, content)
+  write(text)
   const run = (...args: string[]) => runInProcess([...args, '--data', 'data'], { folder })
   const again = (...more: string[]) => run('import', file, '--key', 'id', ...more)
   const { code, stdout, stderr } = await again(...flags)
   const nameOf = async (id: string) => JSON.parse((await run('get', id)).stdout).name
-  return { code, said: stdout + stderr, nameOf, again }
+  const keys = async () => (await run('scan', '--keys-only')).stdout
+  return { code, said: stdout + stderr, nameOf, again, keys, run, write }
 }
 
 test('inch marks are text under any delimiter, also in the header', async (t) => {
@@ -24,19 +26,40 @@ test('inch marks are text under any delimiter, also in the header', async (t) =>
   }
 })
 
-test('unclear quoting names the line and the flag, with which every quote is text', async (t) => {
-  for (const [file, first, second, code, message] of [
-    ['a.csv', '"Hello" again', 'Plain', 7, /a\.csv:2:\d+: .*--no-quoting/],
-    ['a.tsv', '"Unclosed', 'Plain', 7, /a\.tsv:2:\d+: .*--no-quoting/],
-    ['a.tsv', '"Hello" again', '"Heroes"', 0, /line 2 .*--no-quoting/],
-    ['a.tsv', '"Weird', 'Single 12"', 0, /line 2 .*--no-quoting/],
+test('a doubt names the line and the flag before anything is stored, even with --on-error skip', async (t) => {
+  for (const [file, cells, line, flag, meant = cells] of [
+    ['a.csv', ['"Hello" again', 'Plain'], 3, '--no-quoting'],
+    ['a.csv', ['"a, b"', 'Monitor 24"'], 4, '--quoting', ['a, b', 'Monitor 24"']],
+    ['a.csv', ['Monitor 24"', '"a, b"'], 4, '--quoting', ['Monitor 24"', 'a, b']],
+    ['a.csv', ['"It says \\"\n1, broken"', '\\N'], 4, '--backslash-escapes', ['It says "\n1, broken', null]],
+    ['a.csv', ['5\\" pipe', 'Plain'], 3, '--backslash-escapes', ['5" pipe', 'Plain']],
+    ['a.tsv', ['"Unclosed', 'Plain'], 3, '--no-quoting'],
+    ['a.tsv', ['Plain', '"Heroes"'], 4, '--no-quoting'],
+    ['a.tsv', ['"Weird', 'Single 12"'], 3, '--no-quoting'],
+    ['a.tsv', ['C:\\new', 'Plain'], 3, '--no-quoting'],
+    ['a.tsv', ['"two\nlines"', 'C:\\new'], 3, '--quoting', ['two\nlines', 'C:\\new']],
+    ['a.tsv', ['a\\tb\\\\', '"Heroes"'], 3, '--backslash-escapes', ['a\tb\\', '"Heroes"']],
   ] as const) {
-    const text = `id,name\n1,${first}\n2,${second}\n`.replaceAll(',', file === 'a.tsv' ? '\t' : ',')
-    const unclear = await load(t, file, text)
-    assert.equal(unclear.code, code)
-    assert.match(unclear.said, message)
-    const { nameOf } = await load(t, file, text, '--no-quoting')
-    assert.deepEqual([await nameOf('1'), await nameOf('2')], [first, second])
+    const gap = file === 'a.tsv' ? '\t' : ','
+    const text = ['name', 'First', ...cells].map((cell, row) => `${row || 'id'}${gap}${cell}\n`).join('')
+    const { code, said, again, nameOf, keys } = await load(t, file, text, '--on-error', 'skip')
+    assert.deepEqual([code, await keys()], [7, ''], text)
+    assert.match(said, new RegExp(`${file}:${line}:1: .* ${flag}`))
+    assert.equal((await again(flag)).code, 0)
+    assert.deepEqual([await nameOf('2'), await nameOf('3')], meant)
+  }
+})
+
+test('a flag for a late doubt continues the import, or starts it over if the earlier records change', async (t) => {
+  const rows = Array.from({ length: 25_000 }, (_, row) => `${row + 1}\tName\n`).join('')
+  for (const [first, course, meant] of [
+    ['Plain', /continuing a\.tsv after record 25,001/, 'Plain'],
+    ['"a ""b"""', /starting a\.tsv over/, '"a ""b"""'],
+  ] as const) {
+    const { said, again, nameOf } = await load(t, 'a.tsv', `id\tname\n0\t${first}\n${rows}last\t\\N\n`)
+    assert.match(said, /a\.tsv:25003:1/)
+    assert.match((await again('--backslash-escapes')).stderr, course)
+    assert.deepEqual([await nameOf('0'), await nameOf('last')], [meant, null])
   }
 })
 
@@ -44,16 +67,6 @@ test('an oversized cell is refused as a cell, unless --value leaves it out', asy
   const text = `id,name,blob\n1,{},"${'""'.repeat(4 * MiB + 1)}"\n`
   assert.match((await load(t, 'a.csv', text)).said, /a\.csv:2:\d+: a cell has 4194305 characters/)
   assert.equal((await load(t, 'a.csv', text, '--value', 'name')).code, 0)
-})
-
-test('the summary counts the lines that an open quote has taken, and each advised flag works on the stopped import', async (t) => {
-  const text = 'id\tname\n1\tFirst\n2\t"Best of\n3\tThird\n4\tLast\n'
-  const skipping = await load(t, 'a.tsv', text)
-  assert.match(skipping.said, /--no-quoting.*--on-error skip/)
-  assert.match((await skipping.again('--on-error', 'skip')).stdout, /1 rejected.*\n.*cover 3 lines.*--no-quoting/)
-  const literal = await load(t, 'a.tsv', text)
-  assert.match((await literal.again('--no-quoting')).stdout, /imported 4 of 4/)
-  assert.equal(await literal.nameOf('2'), '"Best of')
 })
 
 test('the limit on size applies to a whole row, and to the header', async (t) => {
@@ -65,14 +78,31 @@ test('the limit on size applies to a whole row, and to the header', async (t) =>
   assert.equal(await nameOf('1'), name)
 })
 
-test('the summary says that trimming may have merged keys, only if a record was replaced', async (t) => {
-  const text = 'id,name\nA1,bolt\n"A1 ",nut\n'
-  assert.match((await load(t, 'a.csv', text)).said, /trimmed from 1 key field.*--exact-keys/)
-  assert.doesNotMatch((await load(t, 'a.csv', text.replace('A1', 'A2'))).said, /trimmed/)
+test('a repeated key names both lines before anything is stored, and each advised flag works', async (t) => {
+  const text = 'id,name\nA1,bolt\nA2,pin\n"A1 ",nut\n'
+  const { code, said, keys } = await load(t, 'a.csv', text)
+  assert.deepEqual([code, await keys()], [7, ''])
+  assert.match(said, /a\.csv:4:1: the key A1 has another value in line 2; .*\{row\}.*--replace.*--on-error skip/)
   assert.equal(await (await load(t, 'a.csv', text, '--exact-keys')).nameOf('A1'), 'bolt')
+  assert.equal(await (await load(t, 'a.csv', text, '--replace')).nameOf('A1'), 'nut')
+  assert.equal(await (await load(t, 'a.csv', text, '--on-error', 'skip')).nameOf('A1'), 'bolt')
 })
 
-test('a note names a line that is valid CSV, but may be the rest of a cell', async (t) => {
-  assert.match((await load(t, 'a.csv', 'id,name\n2,"It says \\"\n1, broken"\n')).said, /line 3 may be the rest/)
-  assert.doesNotMatch((await load(t, 'a.csv', 'id,name\n1,Monitor 24"\n')).said, /may be the rest/)
+test('a resumed import knows the keys of its earlier run', async (t) => {
+  const { again, write } = await load(t, 'a.csv', 'id,name\n1,a\n2\n1,b\n')
+  write('id,name\n1,a\n2,c\n1,b\n')
+  assert.match((await again()).stderr, /continuing.*a\.csv:4:1: the key 1 has another value in line 2/s)
+})
+
+test('a key with {row} replaces no other stored value without --replace', async (t) => {
+  const { run, write, nameOf } = await load(t, 'a.csv', 'id,name\n')
+  const importing = (name: string, ...flags: string[]) => {
+    write(`id,name\n1,${name}\n`)
+    return run('import', 'a.csv', '--key', '{row}', ...flags)
+  }
+  assert.deepEqual([(await importing('May')).code, (await importing('May')).code], [0, 0])
+  assert.match((await importing('June')).stderr, /a\.csv:2:1: the target has another value under 0000000001.*--replace/)
+  assert.equal(await nameOf('0000000001'), 'May')
+  await importing('June', '--replace')
+  assert.equal(await nameOf('0000000001'), 'June')
 })

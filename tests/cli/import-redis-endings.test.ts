@@ -4,8 +4,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { readdirSync, rmSync, symlinkSync } from 'node:fs'
-import { join } from 'node:path'
+import { readdirSync } from 'node:fs'
 import { type TestContext, test } from 'node:test'
 import { runInProcess, startInProcess } from '@orbitkv/node/in-process'
 import { parseSourceAddress } from '@orbitkv/transfer'
@@ -17,7 +16,7 @@ import { assertEqual, type Command, textOf, textsOf } from './redis-contents.ts'
 import { skip, startProxy, startSource, startTarget, withFolder } from './redis-servers.ts'
 
 const phases = ['copies', 'follows', 'compares'] as const
-const signals = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGKILL'] as const
+const signals = ['SIGINT', 'SIGTERM', 'SIGKILL'] as const
 const endings = [...signals, 'a lost source', 'a lost target'] as const
 type Phase = (typeof phases)[number]
 type Ending = (typeof endings)[number]
@@ -190,7 +189,7 @@ for (const flags of [[], ['--replace']]) {
     from.before = async (commands) => {
       if (commands.includes('\r\nSCAN\r\n')) await source.client.pipeline(writes('source', ++round))
     }
-    assert.match((await runInProcess(args, { folder })).stderr, /run the same command again/)
+    assert.match((await runInProcess(args, { folder })).stderr, /cli\.source_still_written/)
     from.before = async () => {}
     await source.client.pipeline([...writes('source', ++round), ['DEL', 'target:list']])
     assert.match((await runInProcess(args, { folder })).stdout, /verified: 14 keys/)
@@ -201,13 +200,15 @@ for (const flags of [[], ['--replace']]) {
   })
 }
 
-test('the copy of a busy source that has only strings can be divided into shards', { skip }, async (t) => {
+test('the finished copy of a source that has only strings can be divided into shards', { skip }, async (t) => {
   const { folder, source, from } = await prepare(t)
   await source.client.pipeline([['FLUSHALL'], ['INCR', 'visits']])
   from.before = async (commands) => {
     if (commands.includes('\r\nSCAN\r\n')) await source.client.call('INCR', 'visits')
   }
-  assert.match((await runInProcess(['import', from.url, '--data', 'data'], { folder })).stderr, /changed during/)
+  assert.match((await runInProcess(['import', from.url, '--data', 'data'], { folder })).stderr, /still_written/)
+  from.before = async () => {}
+  await runInProcess(['import', from.url, '--data', 'data'], { folder })
   const divided = await runInProcess(['convert', '--data', 'data', '--shards', '2', '--into', `${folder}/two`], {
     folder,
   })
@@ -223,11 +224,11 @@ test("a cache's evictions are counted, and are nobody's writes", { skip }, async
   const server = await startServer(['--data', 'data'], { folder, env: { ORBIT_STORE_CACHE_BYTES_MAX: '2MiB' } })
   t.after(() => server.stop())
   for (const flags of [[], ['--replace']]) {
-    const { code, stdout, stderr } = await runInProcess(['import', source.url, '--url', server.url, ...flags], {
-      folder,
-    })
+    const args = ['import', source.url, '--url', server.url, ...flags]
+    assert.match((await runInProcess(args, { folder })).stderr, /may have evicted.*--on-error skip.*cli\.left_out/)
+    const { code, stdout, stderr } = await runInProcess([...args, '--on-error', 'skip'], { folder })
     assert.equal(code, 0, stderr)
-    assert.match(stdout, /missing in the target: \d+ keys.*evicted\nverified: .*except as noted above/)
+    assert.match(stdout, /not imported: \d+ keys.*evicted\n.*has all but what/)
   }
 })
 
@@ -244,11 +245,7 @@ test('what is left out is counted, ?db= is not ignored silently, and --on-error 
   const args = ['import', `${source.url}/3?db=3`, '--url', target.url]
   assert.match((await runInProcess(args, { folder })).stderr, /--on-error skip/)
   const { stdout, stderr } = await runInProcess([...args, '--on-error', 'skip'], { folder })
-  assert.match(
-    stdout,
-    /1 rejected.*15 keys in database 0.*pending state of 1 deleted.*verified: 1 key .*except/s,
-    stderr,
-  )
+  assert.match(stdout, /1 rejected.*pending state of 1 deleted.*1 key compared; .* has all but/s, stderr)
   assert.equal(textOf(await target.client.call('DBSIZE')), '1')
   for (const [url, to, message] of [
     [`${source.url}?db=3`, target.url, /ignores \?db=3, and copies database 0; .* with \/3/],
@@ -297,77 +294,28 @@ async function prepareBusy(t: TestContext) {
   return { ...scene, run: (...args: string[]) => runInProcess(args, { folder }) }
 }
 
-for (const isServed of [true, false]) {
-  test(`the record of a busy source lies in one file, and not in a ${isServed ? 'server' : 'directory'}`, {
-    skip,
-  }, async (t) => {
-    const { folder, target, from, run } = await prepareBusy(t)
-    const args = ['import', from.url, ...(isServed ? ['--url', target.url] : ['--data', 'data'])]
-    const files = (): string[] => readdirSync(folder).filter((name) => name.startsWith('orbit-import-'))
-    await run(...args)
-    const { notes } = JSON.parse((await run(...args, '--json')).stdout)
-    assert.equal(files().length, 1)
-    assert.ok(notes.join().includes(files()[0]), notes)
-    const check = async (client: RawClient): Promise<void> => assert.equal(textOf(await client.call('DBSIZE')), '16')
-    await (isServed ? check(target.client) : withFolder(`${folder}/data`, check))
-    from.before = async () => {}
-    assert.match((await run(...args)).stdout, /verified: 16 keys/)
-    assert.deepEqual(files(), [])
-  })
-}
+test('a busy source fails the import, which writes no file, and the same command finishes it', { skip }, async (t) => {
+  const { folder, target, from, run } = await prepareBusy(t)
+  const args = ['import', from.url, '--url', target.url]
+  for (const flags of [[], ['--on-error', 'skip']]) assert.equal((await run(...args, ...flags)).code, 7)
+  from.before = async () => {}
+  assert.match((await run(...args, '--on-error', 'skip')).stdout, /verified: 16 keys/)
+  assert.deepEqual([readdirSync(folder), await ownKeys(target.client)], [[], []])
+})
 
-test('--replace keeps no record of a busy source, and reads no key for one', { skip }, async (t) => {
-  const { folder, target, from, to, run } = await prepareBusy(t)
+test('--replace reads no key for a ledger', { skip }, async (t) => {
+  const { from, to, run } = await prepareBusy(t)
   let sent = ''
   to.before = async (commands) => {
     sent += commands
   }
-  const { code, stderr } = await run('import', from.url, '--url', to.url, '--replace')
-  assert.match(stderr, /changed during/)
-  assert.deepEqual([code, readdirSync(folder), await ownKeys(target.client)], [0, [], []])
+  assert.match((await run('import', from.url, '--url', to.url, '--replace')).stderr, /cli\.source_still_written/)
   assert.doesNotMatch(sent, /ORBIT\.GETREV|STRLEN/)
 })
 
-test('an import that was begun with --replace says that a further pass needs it again', { skip }, async (t) => {
-  const { folder, target, from, run } = await prepareBusy(t)
-  const args = ['import', from.url, '--url', target.url]
-  await runInProcess([...args, '--replace'], { folder, isInterrupted: true })
-  assert.match((await run(...args)).stdout, /a further pass needs --replace/)
-})
-
-test('--replace says that a further pass refuses the ?db= that it has accepted', { skip }, async (t) => {
-  const { target, from, run } = await prepareBusy(t)
-  const args = ['import', from.url, '--replace', '--url']
-  assert.match((await run(...args, `${target.url}?db=3`)).stdout, /a further pass needs --url without \?db=/)
-  assert.match((await run(...args, `${target.url}?db=3`)).stderr, /cli\.bad_url/)
-  assert.doesNotMatch((await run(...args, target.url)).stdout, /a further pass/)
-})
-
-test('without its file a further pass needs --replace, and an emptied target is filled anew', { skip }, async (t) => {
-  const { folder, target, from, run } = await prepareBusy(t)
-  const args = ['import', from.url, '--url', target.url]
-  await run(...args)
-  await target.client.call('FLUSHALL')
-  assert.equal((await run(...args)).code, 0)
-  const [file] = readdirSync(folder)
-  rmSync(join(folder, file))
-  assert.match((await run(...args)).stderr, /cli\.target_not_empty/)
-  symlinkSync(join(folder, 'missing', 'file'), join(folder, `${file}.partial`))
-  await target.client.call('FLUSHALL')
-  const { code, stdout } = await run(...args)
-  assert.deepEqual([code, await ownKeys(target.client)], [0, []])
-  assert.match(stdout, /a further pass needs --replace/)
-})
-
-test('after a busy source, --replace starts anew with any flags, and a flushed source deletes nothing', {
-  skip,
-}, async (t) => {
+test('after a busy source, a flushed source deletes nothing', { skip }, async (t) => {
   const { source, target, from, run } = await prepareBusy(t)
   const args = ['import', from.url, '--url', target.url]
-  await run(...args, '--on-error', 'skip')
-  const { code, stderr } = await run(...args, '--replace')
-  assert.equal(code, 0, stderr)
-  await target.client.call('FLUSHALL')
   await run(...args)
   from.before = async () => {}
   await source.client.call('FLUSHALL')

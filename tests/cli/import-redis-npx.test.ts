@@ -21,7 +21,6 @@ const withChild = '--import data:text/javascript,process.execve=undefined'
 for (const [signal, receivers, shell, nodeOptions, isCutOver] of [
   ['SIGTERM', 'npx', 'sh', '', true],
   ['SIGTERM', 'npx', 'sh', withChild, true],
-  ['SIGHUP', 'every process', 'sh', '', false],
   ['SIGHUP', 'npx', 'bash', '', false],
   ['SIGKILL', 'the launcher', 'sh', withChild, false],
 ] as const) {

@@ -41,10 +41,10 @@ async function prepare(t: TestContext) {
 
 const settingOf = async (client: RawClient) => textsOf(await client.call('CONFIG', 'GET', 'notify-keyspace-events'))[1]
 
-test('a finished import of a busy source is not repeated over new data', { skip }, async (t) => {
+test('an import of a busy source is not repeated over new data', { skip }, async (t) => {
   const { folder, target, args, keepWriting } = await prepare(t)
   keepWriting()
-  assert.match((await runInProcess(args, { folder })).stderr, /changed during the import/)
+  assert.match((await runInProcess(args, { folder })).stderr, /cli\.source_still_written/)
   await target.client.call('MSET', 'balance', 25, 'order', 'paid')
   assert.match((await runInProcess(args, { folder })).stderr, /left 2 keys .*cli\.target_written/)
   assert.deepEqual(textsOf(await target.client.call('MGET', 'balance', 'order')), ['25', 'paid'])
@@ -169,7 +169,7 @@ test('a ledger keeps its states and its intentions while its list is rewritten',
   assert.deepEqual(owned, [false, true, false, true])
 })
 
-test('a parked ledger has the entries of its golden file, and knows when a key may have expired', async (t) => {
+test('a ledger has the entries of its golden file, and knows when a key may have expired', async (t) => {
   const { url } = await startTarget(t)
   const connection = new RedisConnection(await RespClient.connect(url, realClock))
   t.after(() => connection.close())
@@ -177,11 +177,13 @@ test('a parked ledger has the entries of its golden file, and knows when a key m
   const ledger = await Ledger.load(connection, listKey)
   ledger.set(session, 7, 100 * 60_000)
   ledger.intend(order, 10)
-  const parked = Buffer.concat([...ledger.chunks()])
+  await ledger.save()
+  const saved = (await connection.bytes('LINDEX', listKey, '0')) as Buffer
   const golden = readFileSync(join(root, 'fixtures/redis-import-v1/ledger.bin'))
   const entriesOf = (bytes: Buffer): unknown => bytes.toString('hex').match(/.{24}/g)?.sort()
-  assert.deepEqual(entriesOf(parked), entriesOf(golden))
-  const loaded = await Ledger.load(connection, listKey, golden)
+  assert.deepEqual(entriesOf(Buffer.from(saved)), entriesOf(golden))
+  await connection.call('LSET', listKey, '0', golden)
+  const loaded = await Ledger.load(connection, listKey)
   const owned = [loaded.owns(session, 0, 98 * 60_000), loaded.owns(session, 0, 100 * 60_000), loaded.owns(order, 10)]
   assert.deepEqual(owned, [false, true, true])
 })

@@ -45,6 +45,8 @@ async function copy(t: TestContext, url: string, ...flags: string[]) {
   const target = await startTarget(t)
   const again = (from: string, ...more: string[]) =>
     runInProcess(['import', from, '--url', target.url, ...more], { folder: temporaryFolder(t).path })
+  const refusal = flags.includes('skip') ? (await again(url)).stderr : ''
+  assert.equal(/cli\.left_out/.test(refusal), flags.includes('skip'), refusal)
   const { code, stdout, stderr } = await again(url, ...flags)
   assert.equal(code, 0, stderr)
   return { said: stderr + stdout, target: target.client, again }
@@ -62,8 +64,8 @@ for (const name of Object.keys(programs) as Name[]) {
     await replica.run(['CONFIG', 'SET', 'masterauth', 'outdated'])
     await primary.run(['CLIENT', 'KILL', 'TYPE', 'replica'], ['SET', 'late', 1])
     await linkIs('down')
-    const { said, target, again } = await copy(t, replica.url)
-    assert.match(said, new RegExp(`without a link to its primary 127.0.0.1:${primary.port}.*--replace`, 's'))
+    const { said, target, again } = await copy(t, replica.url, '--on-error', 'skip')
+    assert.match(said, new RegExp(`later writes of the primary 127.0.0.1:${primary.port}`))
     assert.doesNotMatch(said, /verified/)
     assert.match((await again(primary.url, '--replace')).stdout, /^verified: 3 keys/m)
     assert.equal(textOf(await target.call('GET', 'late')), '1')
@@ -100,15 +102,15 @@ for (const name of Object.keys(programs) as Name[]) {
 }
 
 for (const name of ['Redis 8', 'Valkey'] as const) {
-  test(`${name}: the summary names expiring fields and function libraries`, needing(name), async (t) => {
+  test(`${name}: expiring fields and function libraries are left out only with a flag`, needing(name), async (t) => {
     const source = await start(t, name)
     await source.run(
       ['HSET', 'session', 'user', 'ann', 'code', 1],
       ['HEXPIRE', 'session', 3600, 'FIELDS', 1, 'code'],
       ['FUNCTION', 'LOAD', "#!lua name=shop\nredis.register_function('one', function() return 1 end)"],
     )
-    const { said } = await copy(t, source.url)
-    assert.match(said, /1 function library.*the expiry of hash fields in 1 key.*except as noted above/s)
+    const { said } = await copy(t, source.url, '--on-error', 'skip')
+    assert.match(said, /1 function library.*the expiry of hash fields in 1 key.*has all but/s)
   })
 }
 
@@ -125,8 +127,8 @@ test(
       ['XNACK', 'jobs', 'g', 'FATAL', 'IDS', 1, '1-2'],
       ['XADD', 'events', 'IDMP', 'producer', 'first', '*', 'a', 1],
     )
-    const { said, target } = await copy(t, source.url)
-    assert.match(said, /in 1 stream, the messages that XNACK.*the idempotency IDs of 1 stream.*^verified: 2 keys/ms)
+    const { said, target } = await copy(t, source.url, '--on-error', 'skip')
+    assert.match(said, /that XNACK handed back in 1 stream.*the idempotency IDs of 1 stream.*^2 keys compared/ms)
     const claim = ['XAUTOCLAIM', 'jobs', 'g', 'next', 3_600_000, 0, 'JUSTID']
     const claimed = await target.call(...claim)
     assert.match(JSON.stringify(claimed), /1-1.*1-2/)
@@ -144,19 +146,20 @@ test('a node of a Redis Cluster is named by an export and a scan', needing('Redi
   await eventually(async () => textOf(await one.client.call('CLUSTER', 'INFO')).includes('state:ok') || undefined)
   await one.run(['SET', 'b', 1])
   const orbit = (...args: string[]) => runInProcess([...args, '--url', one.url], { folder: temporaryFolder(t).path })
-  const exported = await orbit('export', 'part.csv')
+  assert.match((await orbit('export', 'part.csv')).stderr, /cli\.server_partial/)
+  const exported = await orbit('export', 'part.csv', '--on-error', 'skip')
   assert.deepEqual([exported.code, /exported 1 record.*one node of a Redis Cluster/s.test(exported.stderr)], [0, true])
   const { code, stdout, stderr } = await orbit('scan', '--keys-only')
   assert.deepEqual([code, stdout, /one node of a Redis Cluster/.test(stderr)], [0, 'b\n', true])
 })
 
-test('an import with --ignore-hangup goes on after a hangup, and still cuts over', needing('Redis 7.0'), async (t) => {
+test('an import without a terminal goes on after a hangup, and still cuts over', needing('Redis 7.0'), async (t) => {
   const source = await start(t, 'Redis 7.0')
   const target = await startTarget(t)
   const folder = temporaryFolder(t).path
   const log = openSync(join(folder, 'nohup.out'), 'a')
   const args = [process.execPath, ...nodeFlags, launcher, 'import', source.url, '--url', target.url, '--follow']
-  const child = spawn('nohup', [...args, '--ignore-hangup'], {
+  const child = spawn('nohup', args, {
     cwd: folder,
     env: cleanEnvironment(),
     stdio: ['ignore', log, log],

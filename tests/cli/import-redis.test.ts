@@ -114,8 +114,9 @@ test('pending entries of deleted stream entries are skipped, and do not count as
     ['XDEL', 's', '1-0'],
   ])
   const target = await startTarget(context)
-  const { stdout } = await runInProcess(['import', source.url, '--url', target.url], { folder })
-  assert.match(stdout, /verified: 1 key compared/)
+  const args = ['import', source.url, '--url', target.url]
+  assert.match((await runInProcess(args, { folder })).stderr, /1 deleted stream message.*cli\.left_out/)
+  assert.match((await runInProcess([...args, '--on-error', 'skip'], { folder })).stdout, /^1 key compared;/m)
   const pending = await target.client.call('XPENDING', 's', 'g', '-', '+', 10)
   assert.ok('array' in pending)
   assert.deepEqual(
@@ -150,7 +151,7 @@ test(`writes made before the cut-over are imported, seed ${seed}`, { skip }, asy
   const writing = await RawClient.connect(source.port)
   context.after(() => writing.close())
   const writer = startWriter(writing)
-  const run = startInProcess(['import', source.url, '--url', target.url, '--follow'], { folder })
+  const run = startInProcess(['import', `${source.url}/0`, '--url', target.url, '--follow'], { folder })
   await run.says(/following redis:\S+: stop its writers, then press Ctrl-C/)
   // Changes that send no notification to the import, or that the server makes by itself.
   await source.client.call('SELECT', 1)

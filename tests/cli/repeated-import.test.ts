@@ -16,7 +16,7 @@ test('a second pass copies what a busy Redis has changed', { skip }, async (t) =
     if (commands.includes('\r\nSCAN\r\n')) await source.client.call('INCR', 'visits')
   }
   const args = ['import', proxy.url, '--data', 'data']
-  assert.match((await runInProcess(args, { folder })).stderr, /changed during the import/)
+  assert.match((await runInProcess(args, { folder })).stderr, /cli\.source_still_written/)
   proxy.before = async () => {}
   const { code, stderr } = await runInProcess(args, { folder })
   assert.equal(code, 0, stderr)

@@ -32,7 +32,6 @@ test('import --exact-keys keeps the spaces around a key, and an empty key', asyn
 test('an import that omits nothing has no notes, and prints one line', async (t) => {
   const files = {
     'numbers.csv': 'id,price,2026\na,3,4\n',
-    'backslash.csv': 'id,size\na,5\\" pipe\n',
     'order.json': '{"id":"a","items":[{"id":"b"}]}',
   }
   const folder = folderWith(t, files)

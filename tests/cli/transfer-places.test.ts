@@ -40,11 +40,11 @@ async function succeed(...args: string[]): Promise<string> {
 }
 
 const exportOf = async (place: readonly string[], ...range: string[]): Promise<Exported[]> =>
-  parse(await succeed('export', '-', '--format', 'ndjson', ...place, ...range))
+  parse(await succeed('export', '-', '--format', 'ndjson', '--plain', ...place, ...range))
 
 async function omissionsOf(place: readonly string[]): Promise<string> {
   const { notes, advice } = JSON.parse(
-    await succeed('export', 'none.csv', '--force', '--limit', '1', '--json', ...place),
+    await succeed('export', 'none.csv', '--force', '--limit', '1', '--on-error', 'skip', '--json', ...place),
   )
   return [...notes, ...advice].join()
 }
@@ -67,8 +67,10 @@ const oracle = { records: [] as Exported[], counts: [] as number[], rejects: '',
 
 /** Runs into the oversized record, and then again as the error advises. */
 async function importMain(place: readonly string[]): Promise<{ counts: number[]; rejects: string }> {
-  assert.notEqual((await orbit('import', 'main.ndjson', ...place)).code, 0)
-  const summary = JSON.parse(await succeed('import', 'main.ndjson', '--on-error', 'skip', '--json', ...place))
+  assert.notEqual((await orbit('import', 'main.ndjson', '--replace', ...place)).code, 0)
+  const summary = JSON.parse(
+    await succeed('import', 'main.ndjson', '--replace', '--on-error', 'skip', '--json', ...place),
+  )
   assert.ok(summary.replaced <= 2, 'a record that is written again does not count as replaced')
   const counts = [summary.records, summary.stored, summary.rejected, summary.expired]
   return { counts, rejects: readFileSync(summary.rejects_file, 'utf8') }
@@ -79,7 +81,7 @@ before(async () => {
   // Of two records with one key, the later wins, whichever has an expiry.
   records.push({ key: 'a', value: '1' }, { key: 'a', value: '2', expires_at: tomorrow })
   records.push({ key: 'b', value: '1', expires_at: tomorrow }, { key: 'b', value: '2' })
-  write('main.ndjson', [...records, { key: 'expired', value: '', expires_at: 1 }])
+  write('main.ndjson', [...records, { key: 'expired', value: '', expires_at: 1e12 }])
   write('killed.ndjson', many('killed', 5000))
   Object.assign(oracle, await importMain(directory('oracle')))
   oracle.records = await exportOf(directory('oracle'))
@@ -108,11 +110,11 @@ async function checkPlace(t: TestContext, entrances: Entrances, toleranceMs = 0)
 
   await t.test('an export, a resumed export and a scan have every record, through every entrance', async () => {
     for (const place of entrances) {
-      await succeed('export', 'out.ndjson', '--force', ...place)
+      await succeed('export', 'out.ndjson', '--plain', '--force', ...place)
       const whole = readFileSync(join(folder, 'out.ndjson'), 'utf8')
       assertSame(parse(whole), oracle.records, toleranceMs)
       truncateSync(join(folder, 'out.ndjson'), 100_001)
-      await succeed('export', 'out.ndjson', '--resume', ...place)
+      await succeed('export', 'out.ndjson', '--plain', '--resume', ...place)
       assert.ok(readFileSync(join(folder, 'out.ndjson'), 'utf8') === whole)
       for (const [index, flags] of scans.entries())
         assert.ok((await succeed('scan', ...flags, ...place)) === oracle.scans[index], `scan ${flags}`)
@@ -148,10 +150,16 @@ async function checkPlace(t: TestContext, entrances: Entrances, toleranceMs = 0)
 async function checkOtherTransfers(t: TestContext, place: readonly string[], urls: readonly string[]): Promise<void> {
   const keyspace = (url: string): string[] => ['--keyspace', 'typed', '--url', url]
   write('typed.ndjson', [...many('typed', 1200), { key: 'large', value: 'x'.repeat(MiB + 1) }])
-  const flags = ['--key-codec', 'utf8', '--on-error', 'skip', ...keyspace(urls[0])]
+  const flags = ['--value-codec', 'utf8', '--on-error', 'skip', ...keyspace(urls[0])]
   assert.match(await succeed('import', 'typed.ndjson', ...flags), /1,200 of 1,201.*1 rejected/s)
   assert.match(await omissionsOf(place), /typed keyspaces/)
-  for (const url of urls) assertSame(await exportOf(keyspace(url)), many('typed', 1200), 60_000)
+  assert.match((await orbit('export', 'none.csv', '--force', ...place)).stderr, /typed keyspaces.*http:.*cli\.left_out/)
+  for (const url of urls) {
+    const text = await succeed('export', '-', '--format', 'ndjson', ...keyspace(url))
+    const records = parse(text.replace(/"definitions":.*?\}\},/, ''))
+    const wanted = many('typed', 1200).map((record) => ({ keyspace: 'typed', ...record }))
+    assertSame(records, wanted, 60_000)
+  }
   const source = await startTarget(t)
   write('source.ndjson', many('source', 300))
   await succeed('import', 'source.ndjson', '--url', source.url)
@@ -218,7 +226,7 @@ test('growing values that may be too large are sent in batches, with the result 
   writeFileSync(join(folder, 'growing.ndjson'), lines.join('\n'))
   const results = []
   for (const place of [directory('growing-oracle'), server(started.port)]) {
-    const args = ['import', 'growing.ndjson', '--on-error', 'skip', '--json', ...place]
+    const args = ['import', 'growing.ndjson', '--replace', '--on-error', 'skip', '--json', ...place]
     const { stdout } = await runInProcess(args, { folder, env: { ORBIT_STORE_VALUE_BYTES_MAX: '2990' } })
     const { stored, rejected, replaced, rejects_file } = JSON.parse(stdout)
     const rejects = readFileSync(rejects_file, 'utf8')
@@ -238,7 +246,8 @@ test('a port that lists only the shards of one worker is named by an export and 
   const records: Exported[] = []
   for (const port of workerPorts(started)) {
     assert.match(await omissionsOf(server(port)), /only a part of the keys.*redis\.port/)
-    records.push(...(await exportOf(server(port))))
+    assert.match((await orbit('export', 'part.csv', '--plain', ...server(port))).stderr, /cli\.server_partial/)
+    records.push(...(await exportOf(server(port), '--on-error', 'skip')))
     const { code, stdout, stderr } = await orbit('scan', '--keys-only', ...server(port))
     assert.deepEqual([code, /only a part of the keys.*redis\.port/.test(stderr)], [0, true])
     keys.push(...stdout.trimEnd().split('\n'))
@@ -297,17 +306,17 @@ test('a cluster', { skip: missingEtcd }, async (t) => {
 
   await t.test('an export is complete or fails when a shard is split', async () => {
     const split = async () => assert.equal((await cluster.command('split', '0')).code, 0)
-    const { stderr } = await during('MGET', split, 'export', 'split.ndjson')
+    const { stderr } = await during('MGET', split, 'export', 'split.ndjson', '--plain')
     assert.match(stderr, /--force.*cli\.shards_changed/)
     await cluster.untilHealthy()
-    await succeed('export', 'split.ndjson', '--force', ...entrances[0])
+    await succeed('export', 'split.ndjson', '--plain', '--force', ...entrances[0])
     assertSame(parse(readFileSync(join(folder, 'split.ndjson'), 'utf8')), all)
   })
 
   await t.test('an export and an import that lose a leader are complete once they succeed', async () => {
     const resume = (...args: string[]) => eventually(() => succeed(...args, ...entrances[1]))
-    const exported = await during('main:2', () => victim.kill(), 'export', 'failover.ndjson')
-    if (exported.code !== 0) await resume('export', 'failover.ndjson', '--resume')
+    const exported = await during('main:2', () => victim.kill(), 'export', 'failover.ndjson', '--plain')
+    if (exported.code !== 0) await resume('export', 'failover.ndjson', '--plain', '--resume')
     assertSame(parse(readFileSync(join(folder, 'failover.ndjson'), 'utf8')), all)
     await victim.start()
     await cluster.untilHealthy()

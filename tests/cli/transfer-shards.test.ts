@@ -1,7 +1,7 @@
 /** Import and export on a sharded directory, and an export's notes about omitted data. */
 
 import assert from 'node:assert/strict'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { open, utf8 } from 'orbitkv'
@@ -37,7 +37,10 @@ test('a sharded directory imports files and Redis, and exports in key order', as
   await client.call('SET', 'elsewhere', '1')
   client.close()
   assert.match(await orbit('import in.ndjson --data one'), /cli\.folder_in_use/)
-  assert.match(await orbit('export beside.ndjson --data one'), /1 key without.*1 key in other Redis databases/s)
+  assert.match(await orbit('export beside.ndjson --data one'), /the keys in database 3.*--plain.*cli\.left_out/)
+  assert.match(await orbit('export beside.ndjson --data one --prefix h'), /Redis collections.*cli\.left_out/)
+  assert.equal(existsSync(join(folder, 'beside.ndjson')), false)
+  assert.match(await orbit('export beside.ndjson --data one --on-error skip'), /1 key without.*in database 3/s)
   assert.equal(readFileSync(join(folder, 'beside.ndjson'), 'utf8'), lines.join(''))
   assert.match(await orbit(`export served.ndjson --url ${server.url}`), /1 key in database 3.*the etcd data/s)
 
@@ -51,24 +54,27 @@ test('a sharded directory imports files and Redis, and exports in key order', as
   writer.close()
   assert.match(
     await orbit(`import ${source.url} --data two`),
-    /not imported: 1 key in database 5\nverified: 3,000 keys/,
+    /1 key in database 5; end the URL with \/0.*cli\.left_out/,
   )
+  assert.match(await orbit(`import ${source.url}/0 --data two`), /^verified: 3,000 keys/m)
   await orbit('export two.ndjson --data two')
   assert.equal(readFileSync(join(folder, 'two.ndjson'), 'utf8'), lines.join(''))
 })
 
-test('an export notes that it omits typed keyspaces and orders', async (context) => {
+test('an export leaves out orders only if a flag accepts that', async (context) => {
   const folder = temporaryFolder(context).path
   const store = await open(join(folder, 'store'))
   await store.keyspace('users', { key: utf8, value: utf8 }).put('ada', 'x')
   await store.close()
   writeFileSync(join(folder, 'feed.csv'), 'id,timestamp,price,volume,action,direction\n1,1000,2,3,created,bid\n')
   await run(['orders', 'replay', 'feed.csv', '--data', 'store'], { folder })
-  const { stdout } = await run(['export', 'out.csv', '--json', '--data', 'store'], { folder })
-  assert.match(JSON.parse(stdout).notes.join(), /not exported: the orders data.*not exported: the keyspace users/)
+  const args = ['export', 'out.csv', '--json', '--data', 'store']
+  assert.equal((await run(args, { folder })).code, 7)
+  const { records, notes } = JSON.parse((await run([...args, '--on-error', 'skip'], { folder })).stdout)
+  assert.deepEqual([records, notes], [1, ['not exported: the orders data']])
 })
 
-test('an import maintains an index of fields, and needs a server for a unique one on several shards', async (context) => {
+test('an import keeps an index of fields unique across the shards of a directory', async (context) => {
   const folder = temporaryFolder(context).path
   const serve = () => startServer(['--data', join(folder, 'data'), '--shards', '3', '--http-port', '0'])
   const importing = (target: string) => run(`import in.csv --key id --keyspace users ${target}`.split(' '), { folder })
@@ -81,9 +87,15 @@ test('an import maintains an index of fields, and needs a server for a unique on
   await (await indexOn(first.listeners.http.url)).ready()
   await first.stop()
   writeFileSync(join(folder, 'in.csv'), 'id,email\nann,a@example.org\nbob,b@example.org\n')
-  assert.match((await importing('--data data')).stderr, /cli\.unique_across_shards/)
+  assert.equal((await importing('--data data')).code, 0)
+  for (const id of ['cy', 'di', 'ed', 'flo']) {
+    writeFileSync(join(folder, 'in.csv'), `id,email\n${id},a@example.org\n`)
+    assert.match((await importing('--data data')).stderr, /store\.not_unique/)
+    writeFileSync(join(folder, 'in.csv'), `id,email\n${id},new@example.org\ngus,new@example.org\n`)
+    assert.match((await importing('--data data')).stderr, /store\.not_unique/)
+  }
   const second = await serve()
   context.after(() => second.stop())
-  await importing(`--url ${second.listeners.http.url}`)
+  assert.match((await importing(`--url ${second.listeners.http.url}`)).stderr, /store\.not_unique/)
   assert.equal((await (await indexOn(second.listeners.http.url)).get('b@example.org'))?.key, 'bob')
 })

@@ -64,7 +64,7 @@ test('exchange events are imported, and scan returns the rows of the file', {
     expected,
   )
 
-  const byId = await importJson([ordersFile, '--key', 'id', '--data', 'by-id'], folder.path)
+  const byId = await importJson([ordersFile, '--key', 'id', '--replace', '--data', 'by-id'], folder.path)
   assert.equal(
     byId.replaced,
     50_414 - new Set(expected.map(({ id }) => id)).size,
@@ -138,7 +138,7 @@ test('records that expired after the export are skipped and counted', async (con
   const folder = temporaryFolder(context)
   writeFileSync(
     join(folder.path, 'a.ndjson'),
-    '{"key":"old","value":"x","expires_at":1000}\n{"key":"new","value":"y"}\n',
+    '{"key":"old","value":"x","expires_at":1000000000000}\n{"key":"new","value":"y"}\n',
   )
   const summary = await importJson(['a.ndjson', '--data', 'store'], folder.path)
   assert.deepEqual([summary.stored, summary.expired], [1, 1])
@@ -148,14 +148,14 @@ test('records that expired after the export are skipped and counted', async (con
 test('an invalid record stops the import with its position; earlier records are stored, and it resumes after a correction', async (context) => {
   const folder = temporaryFolder(context)
   const file = join(folder.path, 'people.csv')
-  writeFileSync(file, 'id,name\n1,"Ada\nLovelace"\n2, "Grace"\n3,Edith\n')
+  writeFileSync(file, 'id,name\n1,"Ada\nLovelace"\n2\n3,Edith\n')
   const failed = await orbit(['import', 'people.csv', '--key', 'id', '--value', 'name', '--data', 'store'], {
     folder: folder.path,
   })
   assert.equal(failed.code, 7)
   assert.match(
     failed.stderr,
-    /^orbit: people\.csv:4:4: there is a quote inside an unquoted field[^\n]*--no-quoting[^\n]*--on-error skip \(cli\.bad_record\)\n$/,
+    /^orbit: people\.csv:4:1: has 1 field, the header has 2[^\n]*--on-error skip \(cli\.bad_record\)\n$/,
   )
   writeFileSync(file, 'id,name\n1,"Ada\nLovelace"\n2,Grace\n3,Edith\n')
   const summary = await importJson(['people.csv', '--key', 'id', '--value', 'name', '--data', 'store'], folder.path)
@@ -218,7 +218,7 @@ test('errors in flags and files are reported before anything is stored', async (
   await fails(['import', 'a.csv', '--key', 'id', '--delimiter', '::'], 2, /must be one ASCII character/)
   await fails(['import', 'none.csv', '--key', 'id'], 7, /none\.csv cannot be read \(ENOENT\)/)
   await fails(['import', '.', '--format', 'csv', '--key', 'id'], 7, /\. cannot be read \(EISDIR\)/)
-  await fails(['import', 'a.txt'], 2, /set --format to one of csv, tsv, /)
+  await fails(['import', 'a.dat'], 2, /set --format to one of csv, tsv, /)
   await fails(['import', '-', '--format', 'csv', '--restart'], 2, /--restart needs a file/)
   await fails(['import', 'empty.csv', '--key', 'id'], 7, /empty\.csv:1:1: there is no header line/)
   await fails(['import', 'twice.csv', '--key', 'a'], 7, /the header names "a" twice/)
@@ -331,7 +331,7 @@ test('an interrupted import says how to resume, rejects changed options or a cha
   )
   writeFileSync(file, original.subarray(0, 100))
   const shorter = await orbit(['import', 'big.csv', '--key', 'id', '--value', 'text', '--data', 'store'], options)
-  assert.match(shorter.stderr, /it has 100 bytes, \d+ were imported.*\(cli\.file_changed\)/)
+  assert.match(shorter.stderr, /records differ.*\(cli\.file_changed\)/)
 
   writeFileSync(file, original)
   const again = await importJson(

@@ -167,7 +167,7 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
       'compact',
       'verify',
       'stats',
-      'export raw.csv',
+      'export raw.csv --plain',
       'backup --to backups',
     ])
       await run(line)
@@ -177,7 +177,7 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
     )
     assert.match(await run('import raw.csv'), /1 replaced an earlier value\n/)
     await run('export scores.ndjson --keyspace scores')
-    assert.match(await refusal('import scores.ndjson --keyspace scores'), /dropIndex/)
+    assert.match(await refusal('import scores.ndjson --keyspace scores'), /cli\.function_index/)
     assert.match(await refusal('scan --keyspace copy'), /no keyspace copy/)
     await run('import scores.ndjson --keyspace copy --key-codec utf8')
     assert.equal(store.keyspace('copy', numbers).get('ann'), 200)
@@ -185,7 +185,7 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
     await restore(join(folder, 'backups'), join(folder, 'restored'))
     await run('import scores.ndjson --keyspace copy --key-codec utf8 --data restored')
     assert.equal(
-      await run('export - --format ndjson --keyspace copy --data restored'),
+      (await run('export - --format ndjson --keyspace copy --data restored')).replaceAll('copy', 'scores'),
       await run('export - --format ndjson --keyspace scores'),
     )
     assert.equal(await run('scan --data restored'), 'a\t1\n')

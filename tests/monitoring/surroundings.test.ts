@@ -74,7 +74,10 @@ test('a server names each lost file, and its remedy keeps the data', { skip: noP
     const activity = await fetch(`${unsharded.listeners.http.url}/v1/activity`)
     return JSON.parse(await activity.text()).nodes[0].samples.at(-1).time > removedAt
   })
-  assert.match((await orbitOk(['export', '-', '--format', 'ndjson', '--url', second.url])).stdout, /invoice.*sent/)
+  assert.match(
+    (await orbitOk(['export', '-', '--format', 'ndjson', '--plain', '--url', second.url])).stdout,
+    /invoice.*sent/,
+  )
   await orbitOk(['import', unsharded.url, '--data', 'rescued'], { folder })
   assert.match((await orbitOk(['get', 'invoice', '--data', 'rescued'], { folder })).stdout, /sent/)
 })

@@ -130,7 +130,7 @@ export const cliErrors = defineErrors('cli', {
     retry: 'no',
     text: '{path} was restored from a cluster with split shards; only a cluster node (--coordinator) can serve it',
   },
-  no_keyspace: { retry: 'no', text: 'there is no keyspace {keyspace}; an import with --key-codec creates one' },
+  no_keyspace: { retry: 'no', text: 'there is no keyspace {keyspace}; an import with --keyspace creates one' },
   backup_elsewhere: {
     retry: 'no',
     text: 'the program that has the directory open made a backup, but it is not in {target}; give a target that both processes see',

@@ -9,9 +9,15 @@ export const cliErrors = defineErrors('cli', {
     retry: 'no',
     text: '{what} is not {encoding}: {given}; write it in {encoding}, or leave out --{encoding}',
   },
-  unique_across_shards: {
+  keyspace_unfit: { retry: 'no', text: 'the keyspace {keyspace} cannot take this file: {problem}' },
+  function_index: {
     retry: 'no',
-    text: 'the keyspace has a unique index, which only a running server can check across shards; start it, and pass --url',
+    text: 'only the application can compute the index {index} of {keyspace}; define the index by its fields, or stop whatever has the store open and import with --data',
+  },
+  left_out: { retry: 'no', text: '{what} would leave out {parts}; {advice}' },
+  export_changed: {
+    retry: 'no',
+    text: '{file} does not begin with the keyspaces of this export; start over with --force instead of --resume',
   },
   bad_url: { retry: 'no', text: 'invalid URL {url}: {fault}; expected redis://HOST:PORT' },
   no_key_column: {

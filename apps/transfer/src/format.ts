@@ -2,8 +2,8 @@
 
 import { join } from 'node:path'
 import { cliErrors } from './errors.ts'
+import type { Format } from './formats/exported.ts'
 import { pathExists } from './path-exists.ts'
-import type { Format } from './records.ts'
 
 export const importFormats = ['csv', 'tsv', 'ndjson', 'json', 'level', 'lmdb', 'redis', 'etcd'] as const
 export type ImportFormat = (typeof importFormats)[number]
@@ -16,6 +16,7 @@ const importEndings: Readonly<Record<string, ImportFormat>> = {
   ...lineEndings,
   tsv: 'tsv',
   tab: 'tsv',
+  txt: 'csv',
   json: 'json',
   mdb: 'lmdb',
   db: 'etcd',
@@ -30,6 +31,8 @@ export async function importFormatOf(name: string, path: string, flag: string | 
     /^(redis|etcd)s?:\/\//.exec(name)?.[1] ??
     (await folderFormat(path)) ??
     byEnding(name.replace(/\.gz$/i, ''), importEndings)
+  if (found === undefined && /\.(parquet|xlsx?|ods)$/i.test(name))
+    throw cliErrors.not_utf8_file({ file: name, problem: 'Parquet or a workbook', advice: 'save it as CSV' })
   if (found === undefined) throw unknown(name, importFormats)
   return found as ImportFormat
 }

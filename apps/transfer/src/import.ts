@@ -1,7 +1,7 @@
 /**
  * Writes a reader's records to a target in batches. Each batch also carries the import's progress record.
  *
- * Memory is bounded by one block of the file, the batch being filled, and `batchesInFlightMax` unacknowledged batches.
+ * Memory is bounded by what the reader holds, the batch being filled, and `batchesInFlightMax` unacknowledged batches.
  *
  * Invariant: every entry before the recorded position is stored. No batch is sent after one has failed, and a target
  * stores no progress behind a batch in flight that fails.
@@ -47,9 +47,11 @@ export interface Records<Position extends RecordCount, Fault> {
   more(): Promise<boolean>
 }
 
+export type ImportTarget = Pick<Target, 'valueBytesMax' | 'write' | 'writeIfFits'>
+
 export interface ImportJob<Position extends RecordCount, Fault extends AnyFault> {
   readonly reader: Records<Position, Fault>
-  readonly target: Target
+  readonly target: ImportTarget
   readonly clock: Clock
   readonly signal: AbortSignal
   /** Receives rejected records. If undefined, the first one stops the import. */
@@ -117,7 +119,7 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
     counts.rejected += problems.size
     batch = batch.filter((entry) => !problems.has(entry))
     // If the batch has this key again, it keeps the entry too, so that the last value wins.
-    if (stored !== undefined && batch.every((entry) => entry === stored || compareKeys(entry.key, stored.key) !== 0))
+    if (stored !== undefined && batch.every((entry) => entry === stored || !haveOneKey(entry, stored)))
       batch.splice(batch.indexOf(stored), 1)
     else if (stored !== undefined && committed.records >= repeatedUpTo) counts.replaced--
   }
@@ -195,6 +197,10 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
   } finally {
     await Promise.all(inFlight)
   }
+}
+
+function haveOneKey(one: Entry, other: Entry): boolean {
+  return one.destination === other.destination && compareKeys(one.key, other.key) === 0
 }
 
 /** Awaits `work`, or resolves to undefined on abort. Needed because a read from a pipe can block forever. */

@@ -2,6 +2,7 @@
 
 import { MiB } from '@orbitkv/base'
 import { userKeyBytesMax } from '@orbitkv/engine'
+import type { Entry } from './formats/mapping.ts'
 import { isOwnKey } from './targets/target.ts'
 
 /** The largest value that a server accepts, whatever its settings. */
@@ -11,15 +12,15 @@ export const serverValueBytesMax = 64 * MiB
  * Why the store would reject the entry, or undefined. `valueBytesMax` is undefined if only the server knows the limit.
  */
 export function entryProblem(
-  { key, value }: { readonly key: Uint8Array; readonly value: Uint8Array },
+  { key, value, destination }: Pick<Entry, 'key' | 'value' | 'destination'>,
   valueBytesMax: number | undefined,
 ): string | undefined {
-  return keyProblem(key) ?? valueProblem(value.length, valueBytesMax)
+  return keyProblem(key, destination === undefined) ?? valueProblem(value.length, valueBytesMax)
 }
 
-export function keyProblem(key: Uint8Array): string | undefined {
+export function keyProblem(key: Uint8Array, isPlain = true): string | undefined {
   if (key.length > userKeyBytesMax) return `the key has ${key.length} bytes, the limit is ${userKeyBytesMax}`
-  return isOwnKey(key) ? 'the key has the reserved prefix \\x00orbit\\x00' : undefined
+  return isPlain && isOwnKey(key) ? 'the key has the reserved prefix \\x00orbit\\x00' : undefined
 }
 
 export function valueProblem(bytes: number, bytesMax: number | undefined): string | undefined {

@@ -1,8 +1,8 @@
 /**
  * The progress record of an import, kept in the target store.
  *
- * It is written in the same batch as the entries that it counts, so the two agree after a crash or power loss and are
- * removed together. Each source has its own reserved key, which scan and export skip. The record is deleted when the
+ * It is written with the entries that it counts, or after them, so it never counts one that a crash has lost.
+ * Each source has its own reserved key, which scan and export skip. The record is deleted when the
  * import completes.
  */
 
@@ -27,11 +27,11 @@ export interface ProgressRecord extends ImportCounts {
   readonly options: string
 }
 
-export interface FileProgress extends ProgressRecord, Position {
+/** Version 1 had a hash of the file's bytes. An import that finds it starts over. */
+export interface FileProgress extends Omit<ProgressRecord, 'version'>, Pick<Position, 'digest'> {
+  readonly version: number
   /** The file's absolute path. */
   readonly file: string
-  /** sha256 of the file up to `offset`. */
-  readonly digest: string
   /** The size of the rejects file when this progress was saved. A resumed import truncates the file to it. */
   readonly rejectsBytes: number
 }
@@ -42,7 +42,7 @@ export function progressKey(source: string): Uint8Array {
   return Buffer.concat([ownKeyPrefix, encodeText(`import\0${id}`)])
 }
 
-export function encodeProgress<Record extends ProgressRecord>(record: Record): Uint8Array {
+export function encodeProgress<Record extends ProgressRecord | FileProgress>(record: Record): Uint8Array {
   return encodeText(JSON.stringify(record))
 }
 

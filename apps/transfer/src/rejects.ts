@@ -7,7 +7,7 @@
 
 import { type FileHandle, open } from 'node:fs/promises'
 import { syncHandle } from '@orbitkv/runtime'
-import { fileFailed } from './export.ts'
+import { fileFailed } from './export-sink.ts'
 
 export class Rejects<Fault> {
   readonly path: string

@@ -1,7 +1,7 @@
 /** Lists the typed keyspaces of a shard for tools, and joins the lists of several shards. Its cost does not depend on their sizes. */
 
 import { messageOf } from '@orbitkv/base'
-import { gather, type Keyspace } from '@orbitkv/engine'
+import { gather, type Keyspace, keyspaceTable } from '@orbitkv/engine'
 import { keyspacesOf, type ShardOwner } from '@orbitkv/store'
 import type { StoredIndex, StoredKeyspace } from '@orbitkv/store/stored'
 
@@ -27,6 +27,17 @@ export function listKeyspaces(owner: ShardOwner, only?: string): StoredKeyspace[
       })),
     }
   })
+}
+
+/** Names the data of a shard that is neither in database 0 nor in a typed keyspace, and that an export therefore lacks. */
+export function otherDataOf(owner: ShardOwner): string[] {
+  const { redis, actors, orders, records } = keyspaceTable
+  const found = Object.entries({ actors: actors.states, orders: orders.instruments, 'record tables': records.catalog })
+    .filter(([, keyspace]) => owner.count(keyspace) > 0)
+    .map(([name]) => `the ${name} data`)
+  for (let keyspace: number = redis.otherKeys.first; keyspace <= redis.otherKeys.last; keyspace++)
+    if (owner.count(keyspace) > 0) found.push(`the keys in database ${keyspace - redis.otherKeys.first + 1}`)
+  return found
 }
 
 function meanBytes(owner: ShardOwner, keyspace: Keyspace): number {

@@ -1,7 +1,7 @@
 /** The key-value service of a shard, and the calls that reach it on all shards. */
 
 export { hasRoomForTransactions } from '@orbitkv/transactions'
-export { listKeyspaces, mergeKeyspaces } from './catalog.ts'
+export { listKeyspaces, mergeKeyspaces, otherDataOf } from './catalog.ts'
 export { kvErrors } from './errors.ts'
 export { indexesMax } from './indexes/build.ts'
 export { checkClaims, withClaims } from './indexes/updates.ts'

@@ -347,6 +347,7 @@ export type KvRequest =
   // Each scan is short, and none is fixed.
   | { readonly kind: 'scans'; readonly scans: readonly Scan[]; readonly at: number | undefined }
   | (Keyed & { readonly kind: 'history'; readonly limit: number; readonly at: number | undefined })
+  | { readonly kind: 'otherData' }
   | { readonly kind: 'keyspaces'; readonly name: string | undefined }
   | {
       readonly kind: 'revision'

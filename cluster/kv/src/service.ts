@@ -16,7 +16,7 @@ import {
 } from '@orbitkv/shard'
 import { keyspacesOf, suppliedUpdates } from '@orbitkv/store'
 import type { Participant, Vote } from '@orbitkv/transactions'
-import { listKeyspaces } from './catalog.ts'
+import { listKeyspaces, otherDataOf } from './catalog.ts'
 import { type AttemptOutcome, giveWay, noteAttempt, noteGrouped } from './contests.ts'
 import { changesOf, type Findings, vote, type Work, writeAcrossShards } from './cross-shard.ts'
 import { failedOutcome, kvErrors } from './errors.ts'
@@ -239,6 +239,8 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
         const { revision } = stateAt(store, request.at ?? store.publishedRevision)
         return historyInSlices(this.#shard, request, request.limit, revision)
       }
+      case 'otherData':
+        return otherDataOf(store.owner)
       case 'keyspaces':
         return listKeyspaces(store.owner, request.name)
       case 'revision':

@@ -224,6 +224,12 @@ export class KvSession {
     return mergeKeyspaces(await this.#onShards(undefined, (target) => this.#read<StoredKeyspace[]>(target, request)))
   }
 
+  /** Names what any shard holds besides database 0 and the typed keyspaces. */
+  async otherData(): Promise<string[]> {
+    this.#requireCatalog('the list of keyspaces')
+    return (await this.#onShards(undefined, (target) => this.#read<string[]>(target, { kind: 'otherData' }))).flat()
+  }
+
   #requireCatalog(what: string): void {
     const [needed, found] = [clusterVersions.keyspaceCatalog, this.#router.clusterVersion]
     if (found < needed) throw kvErrors.needs_upgrade({ what, needed, found })

@@ -106,7 +106,7 @@ export function fromTagged(json: unknown): unknown {
   const text = typeof inner === 'string' ? inner : ''
   if (tag === '$date' && inner === null) return new Date(Number.NaN)
   // A time without a zone would depend on the machine that reads it.
-  if (tag === '$date' && /^[-+\d]+-\d\d-\d\d(T.+(Z|[-+]\d\d:\d\d))?$/.test(text) && !Number.isNaN(Date.parse(text)))
+  if (tag === '$date' && /^[-+\d]+-\d\d-\d\d([T ].+(Z|[-+]\d\d:?\d\d))?$/.test(text) && !Number.isNaN(Date.parse(text)))
     return new Date(text)
   if (tag === '$bigint' && /^-?\d+$/.test(text)) return BigInt(text)
   if (tag === '$number' && /^(NaN|-0|-?Infinity)$/.test(text)) return Number(text)

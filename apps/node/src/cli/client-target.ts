@@ -24,7 +24,7 @@ interface JsonPage {
 }
 
 interface JsonResult {
-  readonly entry?: object | null
+  readonly entry?: { readonly value?: JsonBytes } | null
   readonly error?: ConstructorParameters<typeof ServerError>[0]
 }
 
@@ -32,41 +32,60 @@ export class ClientTarget implements Target {
   readonly label: string
   readonly valueBytesMax = undefined
   keysLeftOut = 0
-  readonly #client: Client
+  readonly client: Client
   readonly #clock: Clock
   /** Whether the client is connected to the owner of a directory, and not to a server. */
   readonly #isOwner: boolean
   readonly keyspace: TargetKeyspace | undefined
   #lastWrite: Promise<unknown> = Promise.resolve()
+  /** The owner's snapshot that every scan reads, which the results of `inKeyspace` share. */
+  #pin: { token?: Promise<string> } = {}
 
   constructor(client: Client, label: string, clock: Clock, keyspace?: TargetKeyspace, isOwner = false) {
-    this.#client = client
+    this.client = client
     this.label = label
     this.#clock = clock
     this.keyspace = keyspace
     this.#isOwner = isOwner
   }
 
-  get(key: Uint8Array): Promise<Uint8Array | undefined> {
-    return this.#client.get(key)
+  /** A target for a typed keyspace behind the same client. Closing either closes both. */
+  inKeyspace(keyspace: TargetKeyspace): ClientTarget {
+    const target = new ClientTarget(this.client, this.label, this.#clock, keyspace, this.#isOwner)
+    target.#pin = this.#pin
+    return target
+  }
+
+  async get(key: Uint8Array): Promise<Uint8Array | undefined> {
+    if (this.keyspace === undefined) return this.client.get(key)
+    const [{ entry }] = await this.#batch([{ op: 'get', keyspace: this.keyspace, key: toJson(key) }])
+    return entry ? fromJson(entry.value ?? '') : undefined
+  }
+
+  async hasAny(keys: readonly Uint8Array[]): Promise<boolean> {
+    const gets = keys.map((key) => ({ op: 'get', keyspace: this.keyspace, key: toJson(key), keysOnly: true }))
+    while (gets.length > 0)
+      if ((await this.#batch(gets.splice(0, pageEntriesMax))).some(({ entry }) => entry)) return true
+    return false
   }
 
   put(key: Uint8Array, value: Uint8Array, ttl?: number): Promise<number> {
-    return this.#client.put(key, value, ttl === undefined ? {} : { ttl })
+    return this.client.put(key, value, ttl === undefined ? {} : { ttl })
   }
 
   delete(keys: readonly Uint8Array[]): Promise<boolean[]> {
-    return Promise.all(keys.map((key) => this.#client.delete(key)))
+    return Promise.all(keys.map((key) => this.client.delete(key)))
   }
 
   async *pages({ limit: left = Infinity, withExpiry: _, ...range }: ScanRange): AsyncGenerator<Entries> {
-    const snapshot = this.#isOwner ? await this.#pinnedSnapshot() : undefined
+    if (this.#isOwner) this.#pin.token ??= this.#pinnedSnapshot()
+    const snapshot = await this.#pin.token
     // A snapshot expires keys by the time of its revision.
     const expiredBy = this.#isOwner ? this.#clock.now() : 0
     const { name: keyspace, keyCodec } = this.keyspace ?? {}
     for (let cursor: string | null | undefined; left > 0 && cursor !== null; ) {
       const query = { ...range, keyspace, keyCodec, cursor, snapshot, limit: Math.min(left, pageEntriesMax) }
-      const page: JsonPage = await this.#client.api.read({ method: 'GET', path: '/v1/kv', query })
+      const page: JsonPage = await this.client.api.read({ method: 'GET', path: '/v1/kv', query })
       const plain = page.entries.filter(({ type }) => type === 'string' || range.keysOnly)
       const entries = plain
         .map(({ key, value = '', revision, expiresAt = 0 }) => ({
@@ -75,7 +94,8 @@ export class ClientTarget implements Target {
           revision,
           expiresAt,
         }))
-        .filter(({ key, expiresAt }) => !isHiddenKey(key, range.prefix) && (expiresAt === 0 || expiresAt > expiredBy))
+        .filter(({ expiresAt }) => expiresAt === 0 || expiresAt > expiredBy)
+        .filter(({ key }) => keyspace !== undefined || !isHiddenKey(key, range.prefix))
       this.keysLeftOut += page.entries.length - plain.length
       left -= entries.length
       cursor = page.cursor
@@ -90,10 +110,11 @@ export class ClientTarget implements Target {
 
   write(entries: Entries): Promise<WriteReport> {
     const written = this.#lastWrite.then(async () => {
-      const records = entries.filter(({ key }) => !isOwnKey(key))
+      const isProgress = (key: Uint8Array): boolean => this.keyspace === undefined && isOwnKey(key)
+      const records = entries.filter(({ key }) => !isProgress(key))
       let replaced = 0
       while (records.length > 0) replaced += await this.#write(records.splice(0, pageEntriesMax))
-      for (const { key, value } of entries) if (isOwnKey(key)) await this.put(key, value)
+      for (const { key, value } of entries) if (isProgress(key)) await this.put(key, value)
       return { replaced }
     })
     this.#lastWrite = written
@@ -112,21 +133,21 @@ export class ClientTarget implements Target {
   }
 
   stats(): Promise<Readonly<Record<string, unknown>>> {
-    return runOwnerJob(this.#client, 'stats')
+    return runOwnerJob(this.client, 'stats')
   }
 
   close(): Promise<void> {
-    return this.#client.close()
+    return this.client.close()
   }
 
   /** Resolves to the token of a snapshot that the owner retains until the client closes. */
   async #pinnedSnapshot(): Promise<string> {
-    const pin = this.#client.api.subscribe({ method: 'GET', path: '/v1/pin' }, String)
+    const pin = this.client.api.subscribe({ method: 'GET', path: '/v1/pin' }, String)
     // An owner of 0.6.0 cannot pin. The snapshot then lasts as long as its history, and a later read fails.
     await Promise.race([pin.ready, pin.next()]).catch((error: unknown) => {
       if (!hasCode(error, 'http.no_such_route')) throw error
     })
-    return (await this.#client.snapshot()).token
+    return (await this.client.snapshot()).token
   }
 
   /** Resolves to the number of entries that replaced a value. */
@@ -139,13 +160,17 @@ export class ClientTarget implements Target {
         { op: 'put', ...keyed, value: toJson(value), ttl },
       ]
     })
-    const { results } = await this.#client.api.write<{ results: JsonResult[] }>({
+    return (await this.#batch(operations)).filter(({ entry }) => entry).length
+  }
+
+  async #batch(operations: readonly object[]): Promise<JsonResult[]> {
+    const { results } = await this.client.api.write<{ results: JsonResult[] }>({
       method: 'POST',
       path: '/v1/batch',
       body: { operations },
     })
     for (const { error } of results) if (error !== undefined) throw new ServerError(error)
-    return results.filter(({ entry }) => entry).length
+    return results
   }
 }
 

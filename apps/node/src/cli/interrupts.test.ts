@@ -89,7 +89,7 @@ test("under npm one repetition of the first signal is npm's own, unless it comes
 test('a command that ignores a hangup stops when npx ends, unless a hangup follows in the same turn', async () => {
   for (const isHungUp of [true, false]) {
     const { source, interrupts } = attached()
-    interrupts.ignoreHangup()
+    interrupts.outliveLogout(true)
     interrupts.abandon()
     if (isHungUp) source.emit('SIGHUP')
     await nextTurn()

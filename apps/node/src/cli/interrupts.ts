@@ -81,8 +81,12 @@ export class Interrupts {
     this.#source?.on('SIGHUP', () => (terminals.every((fd) => isatty(fd)) ? reload() : this.abandon()))
   }
 
-  /** Lets a command go on after a logout. It takes a flag, because Node undoes what nohup does to SIGHUP before any script runs. */
-  ignoreHangup(): void {
+  /**
+   * Lets a command go on after a logout if it has no terminal, as under nohup, or if `isForced`. Node undoes what nohup does to
+   * SIGHUP before any script runs.
+   */
+  outliveLogout(isForced: boolean): void {
+    if (!isForced && [0, 1, 2].some((fd) => isatty(fd))) return
     this.#ignoresHangup = true
     this.#source?.on('SIGHUP', () => {
       this.#hasOutlivedHangup = true

@@ -71,13 +71,13 @@ async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
   const { args, config } = context
   const url = serverOf(context)
   const protocol = keyspaceNameOf(args) === undefined ? 'redis' : 'http'
-  if (url !== undefined) return openServer(context, purpose, urlOf(args, protocol) ?? url)
+  if (url !== undefined) return openServer(context, urlOf(args, protocol) ?? url)
   const nodeUrl = ownNodeUrl(context, protocol)
-  if (nodeUrl !== undefined) return openServer(context, purpose, nodeUrl)
+  if (nodeUrl !== undefined) return openServer(context, nodeUrl)
   const path = config.get('persistence.mmap.data_dir')
   return openDirectory(context, purpose)
-    .catch(async (error) => openClient(context, purpose, await connectToOwner(context, error), path, true))
-    .catch((error) => openServer(context, purpose, ownUrlAfter(context, error, protocol)))
+    .catch(async (error) => openClient(context, await connectToOwner(context, error), path, true))
+    .catch((error) => openServer(context, ownUrlAfter(context, error, protocol)))
 }
 
 /** Says so if `?db=` names another database than 0, whose keys a command is about to read or write. */
@@ -86,7 +86,7 @@ export function noteIgnoredDatabase({ notes }: Context, url: string): void {
   if (database !== undefined) notes.line(`this command ignores ?db=${database}, and uses database 0`)
 }
 
-async function openServer(context: Context, purpose: Purpose, url: string): Promise<Target> {
+async function openServer(context: Context, url: string): Promise<Target> {
   const { args, clock } = context
   if (keyspaceNameOf(args) === undefined) {
     // The statistics of a server cover all its databases.
@@ -95,37 +95,26 @@ async function openServer(context: Context, purpose: Purpose, url: string): Prom
   }
   if (!url.startsWith('http')) throw cliErrors.keyspace_over_redis()
   const { connectApi } = await import('./connect-api.ts')
-  return openClient(context, purpose, await connectApi(context, {}, url), urlWithoutSecrets(url))
+  return openClient(context, await connectApi(context, {}, url), urlWithoutSecrets(url))
 }
 
 export function keyspaceNameOf(args: Arguments): string | undefined {
-  return args.command.flags.some(({ name }) => name === 'keyspace') ? args.text('keyspace') : undefined
+  // A transfer opens its keyspaces itself, in open-database.ts.
+  const hasFlag = args.command.flags.some(({ name }) => name === 'keyspace')
+  return hasFlag && !['import', 'export'].includes(args.command.name) ? args.text('keyspace') : undefined
 }
 
-/** The keyspace of --keyspace, given the key codec that the target has for it. Only an import can create one. */
-function keyspaceOf({ args }: Context, purpose: Purpose, name: string, stored: string | undefined): TargetKeyspace {
-  const keyCodec = (purpose === 'create' ? args.text('key-codec') : undefined) ?? stored
+/** The keyspace of --keyspace, given the key codec that the target has for it. */
+function keyspaceOf(name: string, keyCodec: string | undefined): TargetKeyspace {
   if (keyCodec === undefined || name === '') throw cliErrors.no_keyspace({ keyspace: name })
-  if (stored !== undefined && keyCodec !== stored) {
-    throw cliErrors.flag_not_here({
-      flag: `--key-codec ${keyCodec}`,
-      what: `a keyspace that has the key codec ${stored}`,
-    })
-  }
   return { name, keyCodec }
 }
 
-async function openClient(
-  context: Context,
-  purpose: Purpose,
-  client: Client,
-  label: string,
-  isOwner = false,
-): Promise<Target> {
+async function openClient(context: Context, client: Client, label: string, isOwner = false): Promise<Target> {
   const { ClientTarget, keyCodecOn } = await import('./client-target.ts')
   const name = keyspaceNameOf(context.args)
   try {
-    const keyspace = name === undefined ? undefined : keyspaceOf(context, purpose, name, await keyCodecOn(client, name))
+    const keyspace = name === undefined ? undefined : keyspaceOf(name, await keyCodecOn(client, name))
     return new ClientTarget(client, label, context.clock, keyspace, isOwner)
   } catch (error) {
     await client.close()
@@ -140,11 +129,9 @@ async function openDirectory(context: Context, purpose: Purpose): Promise<Target
   const name = keyspaceNameOf(context.args)
   if (name === undefined) return target
   try {
-    const folders = target instanceof FolderTarget ? [target] : await target.all()
+    const folders = await target.all()
     const [stored] = folders.flatMap(({ store }) => store.owner.keyspaces.find(name)?.keyCodec ?? [])
-    const keyspace = keyspaceOf(context, purpose, name, stored)
-    for (const folder of folders) folder.select(keyspace)
-    return Object.assign(target, { keyspace })
+    return Object.assign(target.inKeyspace(keyspaceOf(name, stored)), { close: () => target.close() })
   } catch (error) {
     await target.close()
     throw error

@@ -212,6 +212,8 @@ export const schemas = {
     name: 'export --format ndjson',
     where: 'the file, one document per line; import reads it back',
     fields: {
+      definitions: optional(object('In the first line, the definition of each keyspace.')),
+      keyspace: optional(text('The keyspace. The key and the value are then the JSON of what its codecs decode.')),
       key: bytes('The key.'),
       value: bytes('The value.'),
       expires_at: optional(number('Unix time in milliseconds.')),

@@ -25,7 +25,7 @@ const exportFormatFlag: Flag = {
 const ignoreHangupFlag: Flag = {
   name: 'ignore-hangup',
   kind: 'switch',
-  help: 'Go on after SIGHUP; use it with nohup to outlast a logout.',
+  help: 'Go on after SIGHUP even with a terminal, as the command does without one.',
 }
 
 const etcdFlags: readonly Flag[] = [
@@ -51,7 +51,7 @@ export const importCommand: Command = {
   name: 'import',
   summary: 'load a file, LevelDB, LMDB, Redis or etcd',
   description: [
-    'Files are CSV, TSV, NDJSON or a JSON array, optionally gzipped. An exported file needs no flags. For any other, --key names the key columns and the value is the record as JSON. If keys repeat, the last record wins.',
+    'Files are CSV, TSV, NDJSON or a JSON array, optionally gzipped. An exported file needs no flags. For any other, --key names the key columns and the value is the record as JSON. A key that repeats with another value stops the import, as does any doubt about how to read the file.',
     'Run the same command again to resume an interrupted import. See docs/operating/moving.md for each source.',
   ],
   operands: [
@@ -79,11 +79,16 @@ export const importCommand: Command = {
       help: "Key template with {COLUMN} and {row}, such as 'order:{id}:{row}'.",
     },
     { name: 'exact-keys', kind: 'switch', help: 'Keep the spaces around a key, and accept an empty key.' },
-    { name: 'no-quoting', kind: 'switch', help: 'Read every quote in a CSV or TSV file as text.' },
+    {
+      name: 'quoting',
+      kind: 'switch',
+      help: 'In a CSV or TSV file, a quote at the start of a cell quotes it; other quotes and backslashes are text.',
+    },
+    { name: 'no-quoting', kind: 'switch', help: 'Read every quote and backslash in a CSV or TSV file as text.' },
     {
       name: 'backslash-escapes',
       kind: 'switch',
-      help: 'In a CSV or TSV file, a backslash escapes a quote, delimiter, line end or backslash.',
+      help: 'Decode the escapes that databases write in CSV or TSV files, such as \\n, and \\N for null.',
     },
     {
       name: 'columns',
@@ -95,7 +100,7 @@ export const importCommand: Command = {
       name: 'types',
       kind: 'text',
       value: 'COLUMN:TYPE[,...]',
-      help: 'Types of CSV or TSV columns: string (the default), number, decimal-comma or boolean.',
+      help: 'Types of CSV or TSV columns: string (the default), optional, number, decimal-comma, boolean or json.',
     },
     {
       name: 'array',
@@ -131,7 +136,7 @@ export const importCommand: Command = {
       value: 'ACTION',
       choices: ['stop', 'skip'],
       default: 'stop',
-      help: 'What to do with an invalid record.',
+      help: 'What to do with an invalid record, or with what an import from Redis cannot copy.',
     },
     {
       name: 'rejects',
@@ -141,12 +146,18 @@ export const importCommand: Command = {
       completes: 'file',
       help: 'File for the records that --on-error skip rejects.',
     },
-    keyspaceFlag,
+    { ...keyspaceFlag, help: 'Import into this keyspace. With it, --url is the http:// URL of a server.' },
     {
       name: 'key-codec',
       kind: 'text',
       value: 'NAME',
-      help: 'The key codec of a new --keyspace, such as utf8, u64 or tuple.',
+      help: 'The key codec of a new --keyspace, such as u64 or tuple; utf8 if it is left out.',
+    },
+    {
+      name: 'value-codec',
+      kind: 'text',
+      value: 'NAME',
+      help: 'The value codec of a new --keyspace, such as utf8 or u32; structured if it is left out.',
     },
     { name: 'restart', kind: 'switch', help: 'Start over instead of resuming.' },
     {
@@ -163,7 +174,7 @@ export const importCommand: Command = {
     {
       name: 'replace',
       kind: 'switch',
-      help: 'Copy Redis into a non-empty target, deleting keys that the source lacks.',
+      help: 'Let a record replace an earlier one, or the value of a key with {row}. From Redis, copy into a non-empty target, deleting keys that the source lacks.',
     },
     ...etcdFlags,
     { name: 'mark-compacted', kind: 'switch', help: "etcdutl's flag; imported etcd data is always marked compacted." },
@@ -193,15 +204,27 @@ export const exportCommand: Command = {
   name: 'export',
   summary: 'write a CSV, NDJSON, Parquet or etcd file',
   description: [
-    'Writes plain values in key order, with their expiry times. `orbit import` reads CSV and NDJSON back exactly, and CSV is safe to open in a spreadsheet. Parquet needs `npm install hyparquet-writer`.',
-    'An export is not a backup: Redis collections, databases other than 0, typed keyspaces, and etcd, actors and orders data are omitted. `orbit backup` copies everything.',
+    'Writes the plain values and every keyspace with its definition, in key order and with their expiry times. `orbit import` reads CSV and NDJSON back exactly, and CSV is safe to open in a spreadsheet. Parquet needs `npm install hyparquet-writer`.',
+    'An export is not a backup: it cannot hold Redis collections, databases other than 0, or etcd, actors and orders data, and fails if it would leave any out. `orbit backup` copies everything.',
     'The etcd format writes only the etcd data, as a snapshot that etcd can restore.',
   ],
   operands: [{ name: 'FILE', help: 'The file, or - for standard output.', required: true, completes: 'file' }],
   flags: [
     ...targetFlags,
     exportFormatFlag,
-    keyspaceFlag,
+    {
+      ...keyspaceFlag,
+      help: 'Export only this keyspace. The range flags then take its keys, such as acme or ["acme",7].',
+    },
+    { name: 'plain', kind: 'switch', help: 'Export only the plain values of database 0.' },
+    {
+      name: 'on-error',
+      kind: 'choice',
+      value: 'ACTION',
+      choices: ['stop', 'skip'],
+      default: 'stop',
+      help: 'What to do with data that an export cannot hold.',
+    },
     ...rangeFlags,
     { name: 'limit', kind: 'count', value: 'N', min: 0, help: 'Maximum number of entries.' },
     { name: 'resume', kind: 'switch', help: 'Continue an interrupted export (not Parquet).' },
@@ -219,8 +242,12 @@ export const exportCommand: Command = {
     ...commonFlags,
   ],
   examples: [
-    { line: 'orbit export data.ndjson', does: 'export all plain keys of ./data' },
+    { line: 'orbit export data.ndjson', does: 'export all keys and keyspaces of ./data' },
     { line: 'orbit export users.csv --prefix user:', does: 'export one prefix as CSV' },
+    {
+      line: 'orbit export acme.csv --keyspace issues --prefix acme',
+      does: 'export the tuple keys that begin with acme',
+    },
     { line: 'orbit export - --format ndjson | gzip > data.ndjson.gz', does: 'export to a pipe' },
     { line: 'orbit export users.parquet --prefix user:', does: 'export for DuckDB, Spark or pandas' },
     { line: 'orbit export back.db --source etcd://127.0.0.1:2379', does: 'export the etcd data as a snapshot' },

@@ -20,7 +20,7 @@ test('every encoding and line ending gives the same text', () => {
   const text = 'user zoë on\nuser ada off\n'.repeat(5000)
   const utf16 = (source: string) => Buffer.from(source, 'utf16le')
   const saved = [`\ufeff${text}`, text.replaceAll('\n', '\r\n'), text.replaceAll('\n', '\r')]
-  for (const contents of [...saved, utf16(text), utf16(saved[0]), utf16(saved[0]).swap16()])
+  for (const contents of [...saved, utf16(saved[0]), utf16(saved[0]).swap16()])
     assert.ok(read(contents).toString() === text)
 })
 
@@ -30,6 +30,7 @@ test('bytes that are not UTF-8 stay as they are', () => {
 
 test('a compressed or oversized file is refused', () => {
   assert.throws(() => read(gzipSync('user ada')), /compressed with gzip/)
+  assert.throws(() => read(Buffer.from('user ada', 'utf16le')), /UTF-16 without a byte order mark/)
   assert.equal(read('1234', 4).length, 4)
   assert.throws(() => read('12345', 4), /larger than/)
 })

@@ -3,7 +3,7 @@
 import { closeSync, openSync, readSync } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { formatBytes, KiB, MiB, messageOf } from '@orbitkv/base'
-import { binaryKind, isGzip, utf16Of } from '@orbitkv/transfer/basics'
+import { isGzip, markedEncoding } from '@orbitkv/transfer/basics'
 
 /**
  * Returns the file's text with LF line endings and without a byte order mark. UTF-16 becomes UTF-8, and all other bytes
@@ -11,10 +11,11 @@ import { binaryKind, isGzip, utf16Of } from '@orbitkv/transfer/basics'
  */
 export function readOperatorFile(path: string, bytesMax: number = 64 * MiB): Buffer {
   const stored = readBounded(path, bytesMax)
-  const kind = isGzip(stored) ? 'compressed with gzip' : binaryKind(stored)?.problem
-  if (kind !== undefined) throw new Error(`it is ${kind}`)
-  const utf16 = utf16Of(stored)
-  const bytes = utf16 === undefined ? stored : Buffer.from(new TextDecoder(utf16).decode(stored))
+  if (isGzip(stored)) throw new Error('it is compressed with gzip')
+  const encoding = markedEncoding(stored) ?? 'utf-8'
+  const bytes = encoding === 'utf-8' ? stored : Buffer.from(new TextDecoder(encoding).decode(stored))
+  if (bytes.subarray(0, 8).includes(0))
+    throw new Error('it is no text, or UTF-16 without a byte order mark; save it as UTF-8')
   const text = bytes.toString('latin1').replace(/^\xef\xbb\xbf/, '')
   return Buffer.from(text.replace(/\r{1,2}\n|\r/g, '\n'), 'latin1')
 }

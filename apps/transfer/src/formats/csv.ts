@@ -1,15 +1,15 @@
 /**
- * Reads and writes CSV (RFC 4180). By default, a quote inside an unquoted field is text, and a backslash escapes nothing.
+ * Reads CSV and TSV with csv-parse, and stops at the first row that another dialect would read differently.
  *
- * A malformed record is read to its end and reported as one problem, so that text inside its quotes never becomes a
- * record. A record over the size limit has no known end, which is fatal. Empty lines are skipped.
+ * Without a flag, a file either quotes as RFC 4180 does, or has no quoted cell, so that its quotes are text. A backslash
+ * escapes nothing. A malformed quote is fatal, because nothing tells where the next record begins.
  */
 
-import { assert, formatBytes } from '@orbitkv/base'
-import { exactText } from '@orbitkv/base/text'
-import { closingQuote, damagedRecordEnd } from './damaged-cell.ts'
+import { isUtf8 } from 'node:buffer'
+import { formatBytes } from '@orbitkv/base'
+import { type CsvError, Parser as Library, type Options } from 'csv-parse'
 import {
-  countBytes,
+  fatal,
   lineFeed,
   notUtf8,
   type Parsed,
@@ -19,242 +19,174 @@ import {
   type Window,
 } from './window.ts'
 
-const carriageReturn = 0x0d
-const quote = 0x22
-const backslash = 0x5c
-const tab = 0x09
-const space = 0x20
+const [quote, backslash, carriageReturn] = [0x22, 0x5c, 0x0d]
 const fieldsMax = 65_536
-const tooManyFields = { problem: `has more than ${fieldsMax} fields` }
 
-type Fields = readonly string[]
-type Cause = Pick<Problem, 'problem' | 'advice'>
+/** A cell is null if it was `\N` under --backslash-escapes. */
+export type Cells = readonly (string | null)[]
 
-/** `strict` refuses any quote in an unquoted field of CSV, which helps to find the delimiter. With `none`, all quotes are text. */
-export type Quoting = 'usual' | 'strict' | 'none'
-
-const quotingAdvice = 'pass --no-quoting if all quotes are text, correct it, or skip such records with --on-error skip'
-const unclosedQuote = { problem: 'a quote is opened and never closed', advice: quotingAdvice }
-const textAfterQuote = {
-  problem: 'there is text after a closing quote; double a quote inside a field',
-  advice: quotingAdvice,
-}
-const strayQuote = {
-  problem: 'there is a quote inside an unquoted field; quote the field and double the quote',
-  advice: quotingAdvice,
+export interface Dialect {
+  readonly delimiter: string
+  /** `cells`: a quote at the start of a cell quotes it, and any other is text. `none`: every quote is text. */
+  readonly quoting?: 'cells' | 'none' | undefined
+  readonly hasEscapes?: boolean | undefined
+  /** Whether the spaces around unquoted cells are padding. */
+  readonly isPadded?: boolean
+  /** Whether the file is known to follow RFC 4180, as an export does. */
+  readonly isStandard?: boolean
 }
 
-export class CsvParser implements Parser<Fields> {
-  readonly #delimiter: string
-  readonly #delimiterByte: number
-  readonly #newline: number
-  readonly #quoting: Quoting
-  readonly #hasEscapes: boolean
+export function optionsOf({ delimiter, quoting, isPadded = false }: Dialect, lineEnd: string): Options {
+  return {
+    delimiter,
+    record_delimiter: [...new Set(['\r\n', '\n', lineEnd])],
+    quote: quoting === 'none' ? false : '"',
+    relax_quotes: quoting === 'cells',
+    relax_column_count: true,
+    trim: isPadded,
+    ignore_last_delimiters: fieldsMax + 1,
+  }
+}
+
+/** Collects the records of each block as the library finds them, with the number of bytes up to their end. */
+class Collector extends Library {
+  readonly found: { readonly cells: string[]; readonly end: number }[] = []
+  failure: CsvError | undefined
+
+  override push(cells: string[] | null): boolean {
+    return cells === null || this.found.push({ cells, end: this.info.bytes }) > 0
+  }
+
+  feed(block: Buffer, isLast: boolean): void {
+    const done = (error?: Error | null): void => {
+      this.failure ??= (error ?? undefined) as CsvError | undefined
+    }
+    this._transform(block, 'utf8', done)
+    if (isLast) this._flush(done)
+  }
+}
+
+const escapes = new Map(Object.entries({ b: '\b', f: '\f', n: '\n', r: '\r', t: '\t', v: '\v', 0: '\0', Z: '\x1a' }))
+const nameTheDialect =
+  'pass --backslash-escapes if a database wrote the file, --quoting if a spreadsheet did, or --no-quoting if all quotes and backslashes are text'
+
+export class CsvParser implements Parser<Cells> {
+  readonly #dialect: Dialect
   #line: number
-  /** The unread input has no quote character before this file offset. Caching it saves a search on every line. */
-  #noQuoteBefore = 0
-  /** The first line of a TSV file that suggests that its quotes are all text. Many programs write TSV without quoting. */
-  doubtfulLine: number | undefined
-  /** The first line with an unquoted field that ends with a quote, after quoted fields. It may be the rest of a cell. */
-  strayLine: number | undefined
-  /** The first line with a backslash before a quote in an unquoted field, unless backslashes escape. */
-  escapeLine: number | undefined
-  #hasQuoting = false
-  /** Whether a record fits the header. Once this is set, a rejected record includes the rest of a damaged cell. */
-  fits: ((record: Fields) => boolean) | undefined
+  #library: Collector | undefined
+  #taken = 0
+  /** The file offsets at which the library began, and up to which it has read. */
+  #base = 0
+  #fedTo = 0
+  #isFlushed = false
+  /** What the file has shown so far: a quoted cell, or a quote inside an unquoted one. */
+  #quotes: 'quoted' | 'bare' | undefined
 
-  /**
-   * `line` is the line number at the start of the window. `newline` is LF, which also covers CRLF, or CR. With `hasEscapes`,
-   * a backslash makes text of a quote, delimiter, line end or backslash that follows it.
-   */
-  constructor(delimiter = ',', line = 1, newline = lineFeed, quoting: Quoting = 'usual', hasEscapes = false) {
-    assert(delimiter.length === 1 && delimiter.charCodeAt(0) < 0x80, 'the delimiter is one ASCII character')
-    this.#delimiter = delimiter
-    this.#delimiterByte = delimiter.charCodeAt(0)
-    this.#newline = newline
-    this.#quoting = quoting
-    this.#hasEscapes = hasEscapes
+  constructor(dialect: Dialect, line: number) {
+    this.#dialect = dialect
     this.#line = line
   }
 
-  get line(): number {
-    return this.#line
-  }
-
-  next(window: Window): Parsed<Fields> | undefined {
-    while (window.start < window.end) {
-      const lineEnd = window.find(this.#newline, window.start)
-      if (lineEnd === window.end && !window.final) return this.#needMore(window)
-      if (this.#quoting !== 'none' && this.#quoteBefore(window, lineEnd)) return this.#quoted(window)
-      if (this.#hasEscapes && window.bytes.subarray(window.start, lineEnd).includes(backslash))
-        return this.#quoted(window)
-      const line = this.#line++
-      const raw = take(window, lineEnd)
-      if (raw.length === 0) continue
-      const record = exactText(raw)?.split(this.#delimiter, fieldsMax + 1)
-      if (record !== undefined && record.length <= fieldsMax) return { record, line, raw }
-      return { ...(record === undefined ? notUtf8 : tooManyFields), line, column: 1, raw }
+  next(window: Window): Parsed<Cells> | undefined {
+    const library = this.#library ?? this.#begin(window)
+    if (this.#taken === library.found.length && library.failure === undefined) this.#feed(library, window)
+    if (this.#taken === library.found.length) return this.#stopped(library.failure, window)
+    const { cells, end } = library.found[this.#taken++]
+    const { bytes, start, newline } = window
+    window.consume(start + this.#base + end - window.offset)
+    let last = window.start - Number(bytes[window.start - 1] === lineFeed)
+    while (last > start && bytes[last - 1] === carriageReturn) last--
+    const raw = bytes.subarray(start, last)
+    const line = this.#line++
+    let [hasQuote, hasBackslash, bits] = [false, false, 0]
+    for (let at = start; at < last; at++) {
+      const byte = bytes[at]
+      bits |= byte
+      if (byte === quote) hasQuote = true
+      else if (byte === backslash) hasBackslash = true
+      else if (byte === newline) this.#line++
     }
-    return undefined
+    if (bits > 0x7f && !isUtf8(raw)) return { ...notUtf8, line, column: 1, raw }
+    if (cells.length > fieldsMax) return { problem: `has more than ${fieldsMax} fields`, line, column: 1, raw }
+    const doubt = hasQuote || hasBackslash ? this.#doubt(cells, raw, hasBackslash) : undefined
+    if (doubt !== undefined) return fatal(line, doubt, nameTheDialect)
+    if (hasQuote) this.#quotes ??= 'quoted'
+    return { record: hasBackslash && this.#dialect.hasEscapes ? cells.map(this.#unescape) : cells, line, raw }
   }
 
-  /** Reads a record with a quote or an escape in its first line, field by field. */
-  #quoted(window: Window): Parsed<Fields> | undefined {
-    const { bytes, start, end } = window
-    const isTsv = this.#delimiterByte === tab
-    const hasQuotes = this.#quoting !== 'none'
-    const record: string[] = []
-    let failure: (Cause & { at: number }) | undefined
-    let hasQuotedField = false
-    let hasStrayQuote = false
-    let at = start
-    for (; ; at++) {
-      const fieldStart = at
-      const isQuoted = hasQuotes && bytes[at] === quote && !this.#startsWithQuotation(window, at)
-      if (isQuoted) {
-        hasQuotedField = true
-        at = closingQuote(bytes, at, this.#hasEscapes) + 1
-        if (at > end) failure ??= { at: fieldStart, ...unclosedQuote }
-        at = Math.min(at, end)
-      }
-      const bareStart = at
-      for (let isBlank = true; at < end && bytes[at] !== this.#delimiterByte && bytes[at] !== this.#newline; at++) {
-        // A quote after nothing but spaces may be meant to open a quoted field.
-        if (bytes[at] === quote && hasQuotes && !isQuoted && !isTsv && (isBlank || this.#quoting === 'strict')) {
-          failure ??= { at, ...strayQuote }
-          hasStrayQuote = true
-        }
-        isBlank &&= bytes[at] === space || bytes[at] === tab
-        if (this.#hasEscapes) at += this.#escapedBytes(bytes, at)
-      }
-      if (at === end && !window.final) return this.#needMore(window)
-      const isLast = bytes[at] !== this.#delimiterByte
-      const bareEnd = isLast && at > bareStart && bytes[at - 1] === carriageReturn ? at - 1 : at
-      if (isQuoted && bareEnd > bareStart) failure ??= { at: bareStart, ...textAfterQuote }
-      if (record.length === fieldsMax) failure ??= { at: start, ...tooManyFields }
-      if (failure === undefined) {
-        const written = isQuoted ? bytes.subarray(fieldStart + 1, bareStart - 1) : bytes.subarray(fieldStart, bareEnd)
-        const field = this.#hasEscapes ? this.#unescaped(written, isQuoted) : isQuoted ? undoubled(written) : written
-        const isDoubtful =
-          isTsv && (isQuoted ? field.includes(tab) && field.includes(this.#newline) : field[0] === quote)
-        if (isDoubtful && hasQuotes) this.doubtfulLine ??= this.#line
-        const isEscaped = this.#hasEscapes && written.at(-2) === backslash
-        if (this.#hasQuoting && !isQuoted && field.at(-1) === quote && !isEscaped) this.strayLine ??= this.#line
-        const text = exactText(field)
-        if (!isQuoted && !this.#hasEscapes && text?.includes('\\"')) this.escapeLine ??= this.#line
-        if (text === undefined) failure = { at: fieldStart, ...notUtf8 }
-        else record.push(text)
-      }
-      if (isLast) break
+  #begin(window: Window): Collector {
+    const quoting = this.#quotes === 'bare' ? 'none' : this.#dialect.quoting
+    this.#base = this.#fedTo = window.offset
+    this.#taken = 0
+    this.#isFlushed = false
+    this.#library = new Collector(optionsOf({ ...this.#dialect, quoting }, window.lineEnd))
+    return this.#library
+  }
+
+  #feed(library: Collector, window: Window): void {
+    if (this.#isFlushed) return
+    this.#taken = library.found.length = 0
+    let block = window.bytes.subarray(window.start + this.#fedTo - window.offset)
+    if (this.#dialect.hasEscapes) block = this.#hide(block, window.final)
+    this.#fedTo += block.length
+    this.#isFlushed = window.final
+    library.feed(block, window.final)
+  }
+
+  /** The library knows no escapes outside quotes, so each escaped separator becomes an escape of the same length. */
+  #hide(block: Buffer, isLast: boolean): Buffer {
+    const hidden: Record<string, string> = { '\n': 'n', '\r': 'r', '"': '\x01', [this.#dialect.delimiter]: '\x02' }
+    const text = block
+      .toString('latin1')
+      .replace(/\\(.?)/gs, (all, char) => (char === '' ? (isLast ? all : '') : `\\${hidden[char] ?? char}`))
+    return Buffer.from(text, 'latin1')
+  }
+
+  readonly #unescape = (cell: string): string | null => {
+    if (cell === '\\N') return null
+    return cell.replace(/\\(.)/gs, (all, char) => {
+      if (char === '\x01' || char === '\x02') return char === '\x01' ? '"' : this.#dialect.delimiter
+      return escapes.get(char) ?? (char === '\\' || char === "'" ? char : all)
+    })
+  }
+
+  #doubt(cells: readonly string[], raw: Buffer, hasBackslash: boolean): string | undefined {
+    const { delimiter, quoting, hasEscapes, isStandard } = this.#dialect
+    if (quoting !== undefined || isStandard) return undefined
+    const isBare = this.#quotes === 'bare'
+    if (isBare && cells.some((cell) => cell.trimStart()[0] === '"'))
+      return 'a cell begins with a quote, but the file also has a quote inside an unquoted cell'
+    if (hasEscapes) return undefined
+    if (delimiter !== '\t' && !hasBackslash) return undefined
+    const text = raw.toString()
+    const escape = delimiter === '\t' ? /\\([\\bfnrtv0N\t]|$)/.exec(text)?.[0] : cells.find((cell) => cell === '\\N')
+    if (escape !== undefined || (isBare && text.includes('\\"')))
+      return `${(escape ?? '\\"').trim()} may be a backslash escape`
+    if (delimiter !== '\t' || isBare) return undefined
+    if (cells.some((cell) => /[\r\n]/.test(cell)) && text.includes('"')) return 'a quoted cell spans several lines'
+    return /(^|\t)"[^"]*"(\t|$)/.test(text) ? 'the quotes around a cell may be a part of its text' : undefined
+  }
+
+  #stopped(failure: CsvError | undefined, window: Window): Parsed<Cells> | undefined {
+    if (failure?.code === 'INVALID_OPENING_QUOTE' && this.#quotes === undefined && !this.#dialect.isStandard) {
+      this.#quotes = 'bare'
+      this.#begin(window)
+      return this.next(window)
     }
-    if (this.fits !== undefined && (hasQuotedField || hasStrayQuote) && (failure !== undefined || !this.fits(record))) {
-      const shape = { delimiter: this.#delimiterByte, newline: this.#newline, fits: this.fits }
-      const recordEnd = damagedRecordEnd(window, at, shape)
-      if (recordEnd === undefined) return this.#needMore(window)
-      at = recordEnd
-    }
-    const line = this.#line
-    const raw = take(window, at)
-    this.#line += 1 + countBytes(raw, this.#newline)
-    this.#hasQuoting ||= hasQuotedField
-    if (failure === undefined) return { record, line, raw }
-    const { at: failedAt, ...cause } = failure
-    const before = bytes.subarray(start, failedAt)
-    const column = before.toString('utf8', before.lastIndexOf(this.#newline) + 1).length + 1
-    return { ...cause, line: line + countBytes(before, this.#newline), column, raw }
-  }
-
-  /** The number of bytes that a backslash at this index escapes. Before any other character, a backslash is text. */
-  #escapedBytes(bytes: Buffer, at: number): number {
-    if (bytes[at] !== backslash) return 0
-    const next = bytes[at + 1]
-    if (next === carriageReturn && bytes[at + 2] === lineFeed) return 2
-    return next === quote || next === backslash || next === this.#delimiterByte || next === this.#newline ? 1 : 0
-  }
-
-  #unescaped(field: Buffer, isQuoted: boolean): Buffer {
-    const copy = Buffer.allocUnsafe(field.length)
-    let length = 0
-    for (let at = 0; at < field.length; at++) {
-      if (this.#escapedBytes(field, at) > 0 || (isQuoted && field[at] === quote)) at++
-      copy[length++] = field[at]
-    }
-    return copy.subarray(0, length)
-  }
-
-  /** Whether a field of TSV is text like `"Hello" again`. As a quoted field it would be malformed. */
-  #startsWithQuotation(window: Window, at: number): boolean {
-    if (this.#delimiterByte !== tab || this.#quoting === 'strict') return false
-    const { bytes, end } = window
-    const after = closingQuote(bytes, at, this.#hasEscapes) + 1
-    const endsField = (byte: number): boolean => byte === tab || byte === lineFeed || byte === carriageReturn
-    return after < end && !endsField(bytes[after]) && !bytes.subarray(at, after).some(endsField)
-  }
-
-  #needMore(window: Window): Problem | undefined {
+    if (failure !== undefined) return this.#malformed(failure)
     if (window.end - window.start <= recordBytesMax) return undefined
-    return {
-      problem: `the record is larger than ${formatBytes(recordBytesMax)}`,
-      advice: 'look for a missing quote, pass --no-quoting if all quotes are text, or remove the record',
-      isFatal: true,
-      line: this.#line,
-      column: 1,
-      raw: new Uint8Array(0),
-    }
+    const advice = 'look for a missing quote, pass --no-quoting if all quotes are text, or remove the record'
+    return fatal(this.#line, `the record is larger than ${formatBytes(recordBytesMax)}`, advice)
   }
 
-  #quoteBefore(window: Window, lineEnd: number): boolean {
-    const base = window.offset - window.start
-    if (this.#noQuoteBefore >= base + lineEnd) return false
-    const found = window.find(quote, window.start)
-    this.#noQuoteBefore = base + found
-    return found < lineEnd
+  #malformed({ code }: CsvError): Problem {
+    const problem =
+      code === 'CSV_QUOTE_NOT_CLOSED'
+        ? 'a quote is opened and never closed'
+        : code === 'INVALID_OPENING_QUOTE'
+          ? 'there is a quote inside an unquoted cell, which may be the rest of an earlier quoted one'
+          : 'there is text after a closing quote'
+    const flags = `--backslash-escapes if quotes are written as \\", ${code === 'CSV_QUOTE_NOT_CLOSED' ? '' : '--quoting if this quote is text, '}`
+    return fatal(this.#line, problem, `correct it, or pass ${flags}or --no-quoting if all quotes are text`)
   }
-}
-
-/** Consumes a record and its line end, and returns the record. */
-function take(window: Window, lineEnd: number): Uint8Array {
-  const { bytes, start, end } = window
-  window.consume(Math.min(lineEnd + 1, end))
-  return bytes.subarray(start, lineEnd > start && bytes[lineEnd - 1] === carriageReturn ? lineEnd - 1 : lineEnd)
-}
-
-/** Replaces each pair of quotes with one. `replaceAll` on the text would take dozens of bytes for each pair. */
-function undoubled(field: Buffer): Buffer {
-  if (!field.includes(quote)) return field
-  const copy = Buffer.allocUnsafe(field.length)
-  let length = 0
-  for (let at = 0; at < field.length; at += field[at] === quote ? 2 : 1) copy[length++] = field[at]
-  return copy.subarray(0, length)
-}
-
-/** Formats one record as a line that ends with CRLF. */
-export function csvLine(fields: Fields): string {
-  // A lone empty field would read back as an empty line.
-  if (fields.length === 1 && fields[0] === '') return '""\r\n'
-  return `${fields.map(csvField).join(',')}\r\n`
-}
-
-/**
- * Quotes a field if necessary. Fields with semicolons or tabs are quoted too, because spreadsheets may split on them.
- */
-function csvField(field: string): string {
-  return /[",;\t\r\n]/.test(field) ? `"${field.replaceAll('"', '""')}"` : field
-}
-
-/** Whether a spreadsheet would evaluate the cell. Plain numbers are harmless. */
-export function isFormula(cell: string): boolean {
-  return /^\s*[=+\-@＝＋－＠]|^[\t\r]/.test(cell) && !/^-\d+(\.\d+)?$/.test(cell)
-}
-
-/**
- * Prefixes a formula with an apostrophe, which makes a spreadsheet show it as text. A cell that already starts with an
- * apostrophe gets another, so that `unescapeCell` can restore it.
- */
-export function escapeCell(cell: string): string {
-  return isFormula(cell) || cell.startsWith("'") ? `'${cell}` : cell
-}
-
-export function unescapeCell(cell: string): string {
-  return cell.startsWith("'") ? cell.slice(1) : cell
 }

@@ -1,14 +1,13 @@
 /** Encodes keys and values as text: UTF-8, hex or base64 on the command line; a string or {"base64": …} in JSON. */
 
 import { escapeBytes, exactText } from '@orbitkv/base/text'
-import { encodeText } from '@orbitkv/bytes'
 import { cliErrors } from '../errors.ts'
 
 export type Encoding = 'text' | 'hex' | 'base64'
 
 /** Decodes a command-line argument. `what` names it in the error. */
 export function bytesFromText(text: string, encoding: Encoding, what: string): Uint8Array {
-  if (encoding === 'text') return encodeText(text)
+  if (encoding === 'text') return Buffer.from(text)
   const bytes = encoding === 'hex' ? fromHex(text) : fromBase64(text)
   if (bytes === undefined) throw cliErrors.bad_encoding({ what, encoding, given: text.slice(0, 60) })
   return bytes
@@ -32,7 +31,7 @@ const surrogate = /\p{Surrogate}/u
 /** The inverse of `jsonFromBytes`. Returns the reason if the JSON is not a valid encoding. */
 export function bytesFromJson(json: unknown): Uint8Array | { readonly fault: string } {
   if (typeof json === 'string') {
-    return surrogate.test(json) ? { fault: 'has an unpaired surrogate' } : encodeText(json)
+    return surrogate.test(json) ? { fault: 'has an unpaired surrogate' } : Buffer.from(json)
   }
   const fields = typeof json === 'object' && json !== null ? Object.entries(json) : []
   const [name, value] = fields[0] ?? []

@@ -13,17 +13,11 @@ const nameBytesMax = 1024
 
 export class JsonPathScanner {
   /** The number of objects and arrays that are open. */
-  depth: number
+  depth = 0
   /** For each open level, the name of the current member. Undefined in an array. */
-  readonly #names: (string | undefined)[]
+  readonly #names: (string | undefined)[] = []
   #string: number[] = []
   #state: 'outside' | 'string' | 'escape' = 'outside'
-
-  /** `within` is the path of the member in which the input starts. */
-  constructor(within?: string) {
-    this.#names = within?.split('.') ?? []
-    this.depth = this.#names.length
-  }
 
   /** If this byte would open an array that only objects enclose, returns the array's path. */
   arrayAt(byte: number): string | undefined {

@@ -31,10 +31,18 @@ export function measureJson(bytes: Uint8Array): { depth: number; values: number 
   return { depth, values }
 }
 
-/** The index after the value that begins at `start`; undefined if the bytes end first. */
+/** The index of the colon after the name that begins at `start`; undefined if the bytes end first. */
+export function colonAfter(bytes: Uint8Array, start: number): number | undefined {
+  const at = bytes.indexOf(colon, stringEnd(bytes, start))
+  return at < 0 ? undefined : at
+}
+
+/** The index after the first value from `start` on; undefined if the bytes end first. */
 export function valueEnd(bytes: Uint8Array, start: number): number | undefined {
   let level = 0
-  for (let at = start; at < bytes.length; at++) {
+  let at = start
+  while (isJsonSpace(bytes[at])) at++
+  for (; at < bytes.length; at++) {
     const byte = bytes[at]
     if (byte === quote) at = stringEnd(bytes, at)
     else if (isOpening(byte)) level++

@@ -3,22 +3,25 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { hasCode } from '@orbitkv/base'
-import { csvMapping, type Entry, type MappingFlags, ndjsonMapping, type Unmapped } from './mapping.ts'
+import { Destinations } from '../keyspaces/destinations.ts'
+import { csvMapping, jsonMapping, type Mapped, type MappingFlags } from './mapping.ts'
 
+const context = { file: 'f.csv', destinations: await Destinations.open({}, async () => []), unused: new Set<string>() }
 const none: MappingFlags = { key: undefined, keyTemplate: undefined, separator: ':', value: undefined }
 const columns = ['id', 'name', 'a"b']
 
 /** Formats an entry as `key = value`, with any expiry, or an unmapped record as its error. */
-function shown(result: Entry | Unmapped): string {
+function shown(result: Mapped): string {
   if ('fault' in result) return `${result.field}: ${result.fault}`
+  assert.ok('key' in result)
   const expiry = result.expiresAt === 0 ? '' : ` until ${result.expiresAt}`
   return `${Buffer.from(result.key).toString('latin1')} = ${Buffer.from(result.value).toString('latin1')}${expiry}`
 }
 
 const csv = (flags: Partial<MappingFlags>, record: string[], number = 1, header = columns) =>
-  shown(csvMapping('f.csv', header, { ...none, ...flags })(record, number))
+  shown(csvMapping(header, { ...none, ...flags }, context).map(record, number))
 const json = (flags: Partial<MappingFlags>, text: string, number = 1) =>
-  shown(ndjsonMapping({ ...none, ...flags })({ fields: JSON.parse(text), text }, number))
+  shown(jsonMapping({ ...none, ...flags }, context)({ fields: JSON.parse(text), text }, number))
 
 test('a row becomes a JSON object in column order, keyed by the --key columns', () => {
   assert.equal(csv({ key: 'id' }, ['7', 'Ada', 'x']), '7 = {"id":"7","name":"Ada","a\\"b":"x"}')
@@ -66,23 +69,28 @@ test('a row with too few or too many fields is reported with both counts', () =>
 test('exported CSV is read with text, base64 and expiry, and columns in any order', () => {
   const header = ['value', 'key', 'encoding', 'expires_at']
   assert.equal(csv({}, ['v', 'k', 'utf8', ''], 1, header), 'k = v')
-  assert.equal(csv({}, ['/w==', 'aw==', 'base64', '1700'], 1, header), 'k = \xff until 1700')
+  assert.equal(csv({}, ['/w==', 'aw==', 'base64', '1700000000000'], 1, header), 'k = \xff until 1700000000000')
   assert.equal(csv({}, ['v', 'k'], 1, ['value', 'key']), 'k = v')
   assert.equal(csv({}, ['v', 'k!', 'base64', ''], 1, header), '1: key is not base64')
   assert.equal(csv({}, ['v', 'aw==', 'base64', ''], 1, header), '0: value is not base64')
   assert.match(csv({}, ['v', 'k', 'rot13', ''], 1, header), /^2: encoding is "rot13"/)
   assert.match(csv({}, ['v', 'k', '', 'soon'], 1, header), /^3: expires_at is not a time/)
+  assert.match(csv({}, ['v', 'k', '', '1700000000'], 1, header), /looks like seconds/)
+  assert.match(csv({}, ['v', 'k', '', '4.10244E+12'], 1, header), /may have rounded/)
 })
 
 test('exported NDJSON is read, and records with fields that would be lost are rejected', () => {
-  assert.equal(json({}, '{"key":"k","value":{"base64":"/w=="},"expires_at":5}'), 'k = \xff until 5')
+  assert.equal(
+    json({}, '{"key":"k","value":{"base64":"/w=="},"expires_at":1700000000000}'),
+    'k = \xff until 1700000000000',
+  )
   assert.match(json({}, '{"key":"k"}'), /has no "key" and "value"/)
   assert.match(json({}, '{"key":1,"value":"v"}'), /"key" must be a string/)
   assert.match(json({}, '{"key":"k","value":{"base64":"/w="}}'), /"value" is not base64/)
   assert.match(json({}, '{"key":"k","value":{"base64":"/w==","more":1}}'), /"value" must be a string/)
   assert.match(json({}, '{"key":"k","value":"\\ud800"}'), /an unpaired surrogate/)
   assert.match(json({}, '{"key":"k","value":"v","color":"red"}'), /has "color" besides/)
-  assert.match(json({}, '{"key":"k","value":"v","expires_at":-1}'), /"expires_at" is not a time/)
+  assert.match(json({}, '{"key":"k","value":"v","expires_at":-1}'), /expires_at is not a time/)
 })
 
 test('other objects are stored as their original line, and numbers keep their digits', () => {
@@ -96,12 +104,12 @@ test('other objects are stored as their original line, and numbers keep their di
   assert.match(json({ key: 'toString' }, '{"id":1}'), /is missing/)
 })
 
-test('spaces around a key are trimmed and an empty key is refused, except in an export', () => {
+test('spaces around a key of a CSV file are trimmed and an empty key is refused, except in an export', () => {
   const flags = { key: 'id', value: 'name' }
   assert.equal(csv(flags, [' 7\t', ' Ada ', '']), '7 =  Ada ')
   assert.equal(csv({ keyTemplate: 'user:{name}' }, ['7', ' ', '']), '1: has an empty key')
   assert.equal(csv({ key: 'id,name', value: 'id' }, ['7', '', '']), '7: = 7')
-  assert.equal(json(flags, '{"id":" 7 ","name":"Ada"}'), '7 = Ada')
+  assert.equal(json(flags, '{"id":" 7 ","name":"Ada"}'), ' 7  = Ada')
   assert.equal(json(flags, '{"id":"","name":"Ada"}'), '0: has an empty key')
   assert.equal(csv({}, [' a ', '1'], 1, ['key', 'value']), 'a = 1')
   assert.equal(csv({}, [' a ', '1', 'utf8'], 1, ['key', 'value', 'encoding']), ' a  = 1')

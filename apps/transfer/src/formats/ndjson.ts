@@ -3,10 +3,10 @@
  * position.
  */
 
-import { countWhile, formatBytes, KiB } from '@orbitkv/base'
+import { formatBytes, KiB } from '@orbitkv/base'
 import { exactText } from '@orbitkv/base/text'
 import { measureJson } from './json-text.ts'
-import { lineFeed, notUtf8, type Parsed, type Parser, recordBytesMax, type Window } from './window.ts'
+import { notUtf8, type Parsed, type Parser, recordBytesMax, type Window } from './window.ts'
 
 /** Records up to this size skip the depth and value limits, since they are too small to exhaust memory or time. */
 const smallRecordBytes = 64 * KiB
@@ -21,25 +21,19 @@ export interface JsonRecord {
 }
 
 export class NdjsonParser implements Parser<JsonRecord> {
-  readonly #newline: number
   readonly #valuesMax: number
-  #line: number
+  #line = 1
   #isInLongLine = false
 
-  constructor(line = 1, newline = lineFeed, valuesMax = jsonValuesMax) {
-    this.#line = line
-    this.#newline = newline
+  constructor(valuesMax = jsonValuesMax) {
     this.#valuesMax = valuesMax
-  }
-
-  get line(): number {
-    return this.#line
   }
 
   next(window: Window): Parsed<JsonRecord> | undefined {
     while (window.start < window.end) {
       const { bytes, start, end } = window
-      const lineEnd = window.find(this.#newline, start)
+      const found = bytes.indexOf(window.newline, start)
+      const lineEnd = found < 0 ? end : found
       const isComplete = lineEnd < end || window.final
       const isRest = this.#isInLongLine
       if (!isComplete && !isRest && end - start <= recordBytesMax) return undefined
@@ -72,33 +66,13 @@ export function parseObject(raw: Uint8Array, line: number, valuesMax: number): P
     fields = JSON.parse(text)
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error
-    const column = raw.length > smallRecordBytes ? 1 : whole.indexOf(text) + firstInvalidIndex(text) + 1
+    const column = whole.indexOf(text) + Number(/at position (\d+)/.exec(error.message)?.[1] ?? 0) + 1
     return { problem: `is not JSON (${reasonOf(error)})`, line, column, raw }
   }
   if (typeof fields !== 'object' || fields === null || Array.isArray(fields)) {
     return { problem: 'is JSON but not an object', line, column: whole.indexOf(text) + 1, raw }
   }
   return { record: { fields: fields as Record<string, unknown>, text }, line, raw }
-}
-
-/**
- * The index of the first character that makes the text invalid JSON. `JSON.parse` reports the position for some errors
- * only, so this uses binary search: a valid prefix fails at its end, an invalid one earlier.
- */
-function firstInvalidIndex(text: string): number {
-  return countWhile(text.length, (last) => isValidPrefix(text.slice(0, last + 1)))
-}
-
-/** Whether the text is a prefix of some valid JSON text. */
-function isValidPrefix(prefix: string): boolean {
-  try {
-    JSON.parse(prefix)
-    return true
-  } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error
-    const position = /at position (\d+)/.exec(error.message)
-    return position === null ? error.message.includes('end of JSON input') : Number(position[1]) >= prefix.length
-  }
 }
 
 function reasonOf({ message }: SyntaxError): string {

@@ -1,76 +1,71 @@
-/**
- * A sliding window over the file being parsed. Blocks are appended at the end and records are consumed from the start.
- *
- * It holds at most one record (`recordBytesMax`) and one block. Offsets are absolute file offsets. Consumed bytes are
- * hashed, so that a resumed import can check that the file has not changed.
- */
+/** The unread part of a file: at most one record and one block. Parsers consume their records from its start. */
 
-import { createHash, type Hash } from 'node:crypto'
-import { assert, MiB } from '@orbitkv/base'
+import { KiB, MiB } from '@orbitkv/base'
+import type { Blocks } from '../source.ts'
 
 /** Longer records are rejected. Otherwise an unclosed quote would pull the rest of the file into memory. */
 export const recordBytesMax = 32 * MiB
+/** A file's layout is found from this many bytes at its start. */
+export const sampleBytes = 64 * KiB
 
 export const lineFeed = 0x0a
 
 export class Window {
-  /** The unconsumed bytes are `bytes[start, end)`. */
-  bytes: Buffer = Buffer.allocUnsafe(0)
+  /** The unconsumed bytes are `bytes[start, end)`. A consumed record stays valid, since each read makes a new buffer. */
+  bytes: Buffer = Buffer.alloc(0)
   start = 0
   end = 0
+  /** The file offset of `start`. */
+  offset = 0
   /** True once the last block of the file has been added. */
   final = false
-  #offset: number
-  readonly #hash: Hash
-  #hashedTo: number
+  /** The end of the first line, and its last byte. */
+  lineEnd = '\n'
+  newline: number = lineFeed
+  readonly #blocks: AsyncIterator<Uint8Array>
 
-  /** `offset` is the file offset of the first block, and `hash` covers the bytes before it. */
-  constructor(offset = 0, hash: Hash = createHash('sha256')) {
-    this.#offset = offset
-    this.#hash = hash
-    this.#hashedTo = offset
+  private constructor(blocks: Blocks) {
+    this.#blocks = blocks[Symbol.asyncIterator]()
   }
 
-  /** The file offset of `start`. */
-  get offset(): number {
-    return this.#offset
+  /** Reads a sample, and skips a byte order mark. */
+  static async open(blocks: Blocks): Promise<Window> {
+    const window = new Window(blocks)
+    while (window.end < sampleBytes && !window.final) await window.more()
+    if (window.bytes.toString('utf8', 0, 3) === '\ufeff') window.consume(3)
+    window.lineEnd = /\r{0,2}\n|\r/.exec(window.sample.toString('latin1'))?.[0] ?? '\n'
+    if (window.lineEnd === '\r') window.newline = 0x0d
+    return window
   }
 
-  add(...blocks: Uint8Array[]): void {
-    assert(!this.final, 'no block follows the last one')
-    this.#hashTo(this.#offset)
-    this.bytes = Buffer.concat([this.bytes.subarray(this.start), ...blocks])
+  get sample(): Buffer {
+    return this.bytes.subarray(this.start, this.start + sampleBytes)
+  }
+
+  /** Reads on. For a long record it doubles the bytes, so that the record is copied and scanned only a few times. */
+  async more(): Promise<void> {
+    const parts: Uint8Array[] = [this.bytes.subarray(this.start)]
+    const pending = parts[0].length
+    let wanted = pending < sampleBytes ? 1 : Math.min(pending, recordBytesMax + 1 - pending)
+    do {
+      const { done = false, value } = await this.#blocks.next()
+      this.final = done
+      if (!done) parts.push(value)
+      wanted -= value?.length ?? 0
+    } while (wanted > 0 && !this.final)
+    this.bytes = Buffer.concat(parts)
     this.start = 0
     this.end = this.bytes.length
   }
 
-  /** The index of the next occurrence of `byte`, or `end`. */
-  find(byte: number, from: number): number {
-    const found = this.bytes.indexOf(byte, from)
-    return found < 0 ? this.end : found
-  }
-
   /** Moves the start to `to`, an index in `bytes`. */
   consume(to: number): void {
-    assert(to >= this.start && to <= this.end, 'only bytes that were read are consumed')
-    this.#offset += to - this.start
+    this.offset += to - this.start
     this.start = to
   }
 
-  /**
-   * Returns the SHA-256 of the file up to `offset`. Those bytes must have been consumed, and hashing only moves
-   * forward: `offset` cannot be less than it was at the last `add` or `digest`.
-   */
-  digest(offset: number): string {
-    this.#hashTo(offset)
-    return this.#hash.copy().digest('hex')
-  }
-
-  #hashTo(offset: number): void {
-    assert(offset >= this.#hashedTo && offset <= this.#offset, 'hashed bytes are consumed and not yet hashed')
-    const indexOf = (position: number) => this.start - (this.#offset - position)
-    this.#hash.update(this.bytes.subarray(indexOf(this.#hashedTo), indexOf(offset)))
-    this.#hashedTo = offset
+  async close(): Promise<void> {
+    await this.#blocks.return?.()
   }
 }
 
@@ -81,13 +76,16 @@ export interface Problem {
   readonly problem: string
   /** Replaces the usual advice to skip the record. */
   readonly advice?: string
-  /** The next record cannot be found, so skipping is impossible. */
+  /** Skipping is impossible, because the next record cannot be found, or because the whole file may be misread. */
   readonly isFatal?: boolean
   readonly line: number
   /** The one-based column of the problem, in characters. */
   readonly column: number
-  /** The bytes of the rejected record; valid until the next block is added. */
   readonly raw: Uint8Array
+}
+
+export function fatal(line: number, problem: string, advice: string): Problem {
+  return { problem, advice, isFatal: true, line, column: 1, raw: new Uint8Array(0) }
 }
 
 export const notUtf8 = {
@@ -99,23 +97,9 @@ export function isProblem<Record>(parsed: Parsed<Record>): parsed is Problem {
   return 'problem' in parsed
 }
 
-/** Consumes records from a window. */
 export interface Parser<Record> {
-  /** The line that the next record begins on. */
-  readonly line: number
-  /** The first line whose quotes may have been misread. */
-  readonly doubtfulLine?: number | undefined
-  /** The first line that may be the rest of an earlier cell. */
-  readonly strayLine?: number | undefined
-  /** The first line in which a backslash may have been meant to escape a quote. */
-  readonly escapeLine?: number | undefined
   /** The next record or problem. Undefined if the window needs more bytes, or is final and empty. */
   next(window: Window): Parsed<Record> | undefined
-}
-
-export function skipByteOrderMark(window: Window): void {
-  const [first, second, third] = window.bytes.subarray(window.start, window.end)
-  if (first === 0xef && second === 0xbb && third === 0xbf) window.consume(window.start + 3)
 }
 
 export function countBytes(bytes: Uint8Array, wanted: number): number {

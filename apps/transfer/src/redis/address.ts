@@ -10,6 +10,8 @@ export interface SourceAddress extends DialAddress {
   readonly user: string
   readonly password: string
   readonly database: number
+  /** Whether the URL names the database, and so deselects the others. */
+  readonly namesDatabase: boolean
 }
 
 const portDefault = 6379
@@ -37,5 +39,6 @@ export function parseSourceAddress(text: string, password: string | undefined): 
     user: querystring.unescape(url.username),
     password: url.password === '' ? (password ?? '') : querystring.unescape(url.password),
     database,
+    namesDatabase: path[1] !== '',
   }
 }

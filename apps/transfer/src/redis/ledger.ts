@@ -4,8 +4,7 @@
  *
  * The table has 12 bytes for each slot, and is at most three quarters full. Its changes are appended to a list in the target.
  * Each element has many entries: the little-endian float64 hash of a key, and an int32 state. A negated hash marks an
- * intention, which holds until the key's next entry. Between two passes over a busy source, the entries are parked outside
- * the target, and they then precede the list.
+ * intention, which holds until the key's next entry.
  *
  * Invariant: a write is stored as an intention before it is sent, so the run after a killed one knows it as its own.
  */
@@ -37,7 +36,6 @@ export class Ledger {
   readonly #unsaved: Entry[] = []
   #savedEntries = 0
   #savedChunks = 0
-  #hasParked = false
   /** It shrinks until a chunk fits the target's limit on values, which is unknown for a remote server. */
   #chunkEntriesMax = chunkEntries
 
@@ -46,11 +44,8 @@ export class Ledger {
     this.#listKey = listKey
   }
 
-  /** `parked` is what `chunks` has given. */
-  static async load(target: RedisConnection, listKey: Uint8Array, parked?: Uint8Array): Promise<Ledger> {
+  static async load(target: RedisConnection, listKey: Uint8Array): Promise<Ledger> {
     const ledger = new Ledger(target, listKey)
-    ledger.#hasParked = parked !== undefined
-    if (parked !== undefined) ledger.#applyChunk(parked)
     for await (const { items } of listed(target, listKey, 0)) {
       ledger.#savedChunks += items.length
       for (const chunk of items) ledger.#savedEntries += ledger.#applyChunk(chunk)
@@ -58,14 +53,9 @@ export class Ledger {
     return ledger
   }
 
-  /** Whether any of the ledger is in the target or parked. */
+  /** Whether any of the ledger is in the target. */
   get isStored(): boolean {
-    return this.#savedChunks > 0 || this.#hasParked
-  }
-
-  /** Whether nothing has been added since it was parked. */
-  get isParked(): boolean {
-    return this.#hasParked && this.#savedChunks === 0
+    return this.#savedChunks > 0
   }
 
   /** The state in which the import has left the key. */
@@ -133,13 +123,6 @@ export class Ledger {
     if (this.#savedChunks === outdatedChunks) await this.#append([])
     await this.#target.call('LTRIM', this.#listKey, String(outdatedChunks), '-1')
     this.#savedChunks -= outdatedChunks
-  }
-
-  /** The whole ledger, to be parked. */
-  *chunks(): Generator<Uint8Array> {
-    const entries: Entry[] = []
-    for (const entry of this.#entries()) if (entries.push(entry) === chunkEntries) yield chunkOf(entries.splice(0))
-    yield chunkOf(entries)
   }
 
   *#entries(): Generator<Entry> {

@@ -71,8 +71,8 @@ export interface MirrorOptions {
   /** Whether the target is a cache that may have evicted keys. */
   readonly mayHaveEvicted?: () => Promise<boolean>
   readonly from: MirrorProgress | undefined
-  /** Whether the run before has ended with success, so that the source may have been retired and flushed since. */
-  readonly isRepeated?: boolean
+  /** Called before anything is written. It throws to refuse a source that has more than the import can copy. */
+  readonly admit?: (survey: SourceSurvey) => void
   /** With it, keys that others have written to the target are left alone. */
   readonly ledger?: Ledger | undefined
   readonly view: MirrorView
@@ -158,6 +158,7 @@ export class Mirror {
     const wake = () => this.#wake()
     signal.addEventListener('abort', wake)
     try {
+      this.#options.admit?.(await this.#link.use(({ connection }) => surveySource(connection, address.database)))
       if (follows) await this.#openEvents()
       // Only a signal that comes during the follow phase requests the cut-over.
       if (!(await this.#copy()) || signal.aborted) return this.#result(false, undefined)
@@ -185,8 +186,9 @@ export class Mirror {
   }
 
   async #connected(source: RedisSource): Promise<void> {
-    const { address, target, clock, valueBytesMax, ledger, isRepeated } = this.#options
-    const isFurtherPass = isRepeated && this.#syncs === undefined
+    const { address, target, clock, valueBytesMax, ledger } = this.#options
+    // After a pass that has ended behind its source, that may have been retired and flushed.
+    const isFurtherPass = this.#isCopied && this.#syncs === undefined
     if (this.#runId !== '' && (source.runId !== this.#runId || isFurtherPass)) {
       // A SCAN cursor is not valid across a server restart.
       this.#cursor = '0'

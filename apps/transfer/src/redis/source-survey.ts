@@ -1,6 +1,5 @@
 /** Asks a Redis server what a comparison of its keys cannot show: whether it is up to date, and what else it holds. */
 
-import { counted } from '@orbitkv/base/text'
 import { otherDatabases } from '../not-exported.ts'
 import { infoField } from '../targets/resp.ts'
 import type { RedisConnection } from './connection.ts'
@@ -12,6 +11,8 @@ export interface SourceSurvey {
   readonly expiringHashes: number
   /** What the source holds besides keys, such as `2 function libraries`. */
   readonly besidesKeys: readonly string[]
+  /** Its users besides the default one, if the import may list them. They are settings, and no data. */
+  readonly users: number
   /** If the source is a replica without a link to its primary, the address of that primary. */
   readonly lostPrimary: string | undefined
 }
@@ -20,6 +21,7 @@ export const emptySurvey: SourceSurvey = {
   otherDatabases: [],
   expiringHashes: 0,
   besidesKeys: [],
+  users: 0,
   lostPrimary: undefined,
 }
 
@@ -33,19 +35,20 @@ export async function surveySource(connection: RedisConnection, database: number
   return {
     otherDatabases: otherDatabases(info, database),
     expiringHashes,
-    besidesKeys: await besidesKeys(connection, info),
+    ...(await besidesKeys(connection, info)),
     lostPrimary: isCutOff ? `${infoField(info, 'master_host')}:${infoField(info, 'master_port')}` : undefined,
   }
 }
 
-async function besidesKeys(connection: RedisConnection, info: string): Promise<string[]> {
+async function besidesKeys(
+  connection: RedisConnection,
+  info: string,
+): Promise<Pick<SourceSurvey, 'besidesKeys' | 'users'>> {
   const libraries = Number(infoField(info, 'number_of_libraries') ?? 0)
   const hasSearch = /^module:name=search,/m.test(info)
   const [users, indexes] = await connection.tryAll([['ACL', 'USERS'], ...(hasSearch ? [['FT._LIST']] : [])])
   const found: string[] = []
   if (libraries > 0) found.push(libraries === 1 ? '1 function library' : `${libraries} function libraries`)
-  if (Array.isArray(users) && users.length > 1)
-    found.push(`${counted(users.length - 1, 'user')} besides the default one`)
   if (hasSearch && !(Array.isArray(indexes) && indexes.length === 0)) found.push('the search indexes')
-  return found
+  return { besidesKeys: found, users: Array.isArray(users) ? users.length - 1 : 0 }
 }

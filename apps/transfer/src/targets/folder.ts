@@ -15,10 +15,11 @@ import {
   latest,
   putChange,
   type Range,
+  type RecordView,
   unlessCorrupt,
 } from '@orbitkv/engine'
 import type { Store } from '@orbitkv/store'
-import { countUserKeys, keyspacesOf } from '@orbitkv/store'
+import { countUserKeys, keyspacesOf, suppliedUpdates } from '@orbitkv/store'
 import { cliErrors } from '../errors.ts'
 import type { Entry } from '../formats/mapping.ts'
 import {
@@ -43,54 +44,76 @@ export class FolderTarget implements Target {
   readonly valueBytesMax: number
   readonly store: Store
   keysLeftOut = 0
-  #keyspace: TargetKeyspace | undefined
+  readonly keyspace: TargetKeyspace | undefined
+  /** The snapshot that every scan reads, if `pin` has taken one. */
+  #pinned: ReturnType<Store['snapshot']> | undefined
 
-  constructor(store: Store, valueBytesMax: number) {
+  constructor(store: Store, valueBytesMax: number, keyspace?: TargetKeyspace) {
     this.store = store
     this.label = store.path
     this.valueBytesMax = valueBytesMax
+    this.keyspace = keyspace
   }
 
-  /** Makes `pages`, `count` and `write` use a typed keyspace. */
-  select(keyspace: TargetKeyspace): void {
-    this.#keyspace = keyspace
+  /** A target for a typed keyspace of the same store. Closing either closes both. */
+  inKeyspace(keyspace: TargetKeyspace): FolderTarget {
+    const target = new FolderTarget(this.store, this.valueBytesMax, keyspace)
+    target.#pinned = this.#pinned
+    return target
   }
 
-  /** Whether the selected keyspace has a unique index of fields. */
-  get hasUniqueFields(): boolean {
-    const named = this.#keyspace && keyspacesOf(this.store.owner).named(this.#keyspace.name)
-    return named?.indexes.some(({ record }) => record.unique && record.fields !== undefined) ?? false
+  async all(): Promise<FolderTarget[]> {
+    return [this]
+  }
+
+  /** Makes all scans read the present revision, also those of later results of `inKeyspace`. */
+  pin(): void {
+    this.#pinned = unlessCorrupt(() => this.store.snapshot())
   }
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
     this.store.owner.beginTurn()
-    return this.#hasValue(key) ? this.store.getAsync(key) : undefined
+    const record = this.#find(key, this.#keyspaceToRead)
+    if (record instanceof ColdRecord) await record.fetch()
+    return record && copyValue(record)
+  }
+
+  async hasAny(keys: readonly Uint8Array[]): Promise<boolean> {
+    this.store.owner.beginTurn()
+    const keyspace = this.#keyspaceToRead
+    return keys.some((key) => this.#find(key, keyspace) !== undefined)
   }
 
   async put(key: Uint8Array, value: Uint8Array, ttlMs?: number): Promise<number> {
-    return this.store.put(key, value, ttlMs === undefined ? {} : { ttl: ttlMs })
+    if (this.keyspace === undefined) return this.store.put(key, value, ttlMs === undefined ? {} : { ttl: ttlMs })
+    const { owner } = this.store
+    owner.beginTurn()
+    const expiresAt = ttlMs === undefined ? 0 : owner.now() + ttlMs
+    await this.#commit([putChange(this.#keyspaceToWrite, key, value, { expiresAt })])
+    return owner.revision
   }
 
   async delete(keys: readonly Uint8Array[]): Promise<boolean[]> {
     const { owner } = this.store
     owner.beginTurn()
+    const keyspace = this.#keyspaceToRead
     const seen = new Set<string>()
     const existed = keys.map((key) => {
       const name = Buffer.from(key).toString('latin1')
       const first = !seen.has(name)
       seen.add(name)
-      return first && this.#hasValue(key)
+      return first && this.#find(key, keyspace) !== undefined
     })
-    const changes = keys.filter((_, index) => existed[index]).map((key) => deleteChange(defaultKeyspace, key))
+    const changes = keys.filter((_, index) => existed[index]).map((key) => deleteChange(keyspace!, key))
     if (changes.length > 0) await this.#commit(changes)
     return existed
   }
 
   async *pages(range: ScanRange): AsyncGenerator<readonly Entry[]> {
     // A damaged store may not know the time of its last revision, which a snapshot needs.
-    const snapshot = unlessCorrupt(() => this.store.snapshot())
+    const snapshot = this.#pinned ? undefined : unlessCorrupt(() => this.store.snapshot())
     try {
-      yield* this.#pagesAt(snapshot?.revision ?? latest, range)
+      yield* this.#pagesAt((this.#pinned ?? snapshot)?.revision ?? latest, range)
     } finally {
       snapshot?.close()
     }
@@ -109,7 +132,7 @@ export class FolderTarget implements Target {
       // A read at a revision expires keys by the time of that revision.
       if (record.expiresAt !== 0 && record.expiresAt <= now) continue
       const key = copyKey(record)
-      if (isHiddenKey(key, range.prefix)) continue
+      if (keyspace === defaultKeyspace && isHiddenKey(key, range.prefix)) continue
       if (record.tag !== plainTag && !keysOnly) {
         this.keysLeftOut++
         continue
@@ -134,20 +157,24 @@ export class FolderTarget implements Target {
     return keyspace === undefined ? 0 : this.store.owner.count(keyspace)
   }
 
+  /** An index with a function gets no entries, so it must have been marked as not built. */
   async write(entries: readonly Entry[]): Promise<WriteReport> {
     const { owner } = this.store
     owner.beginTurn()
     const keys = new Set<string>()
-    const named = this.#keyspace
-    const keyspace = named === undefined ? defaultKeyspace : owner.keyspaces.create(named.name, named.keyCodec)
+    const keyspace = this.#keyspaceToWrite
+    const indexes = (this.keyspace && keyspacesOf(owner).named(this.keyspace.name)?.indexes) ?? []
+    const unbuilt = indexes.filter(({ hasFunctions, record }) => !hasFunctions && record.builtAt === undefined)
+    const updates = unbuilt.map(({ record: { name } }) => ({ name, before: [], after: [] }))
     let replaced = 0
     const changes = entries.map(({ key, value, expiresAt }) => {
-      if (!isOwnKey(key)) {
-        const name = Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString('latin1')
-        if (keys.has(name) || this.#hasValue(key, keyspace)) replaced++
-        keys.add(name)
+      if (keyspace !== defaultKeyspace || !isOwnKey(key)) {
+        const name = (Buffer.isBuffer(key) ? key : Buffer.from(key)).toString('latin1')
+        if (keys.size === keys.add(name).size || this.#find(key, keyspace) !== undefined) replaced++
       }
-      return putChange(isOwnKey(key) ? defaultKeyspace : keyspace, key, value, { expiresAt })
+      const change = putChange(keyspace, key, value, { expiresAt })
+      if (updates.length > 0) suppliedUpdates.set(change, updates)
+      return change
     })
     await this.#commit(changes)
     return { replaced }
@@ -159,22 +186,30 @@ export class FolderTarget implements Target {
   }
 
   async close(): Promise<void> {
+    this.#pinned?.close()
     await this.store.close()
   }
 
   /** Undefined for a typed keyspace that has no key on this shard. */
   get #keyspaceToRead(): number | undefined {
-    return this.#keyspace === undefined ? defaultKeyspace : this.store.owner.keyspaces.find(this.#keyspace.name)?.id
+    return this.keyspace === undefined ? defaultKeyspace : this.store.owner.keyspaces.find(this.keyspace.name)?.id
+  }
+
+  get #keyspaceToWrite(): number {
+    const { keyspace } = this
+    return keyspace === undefined
+      ? defaultKeyspace
+      : this.store.owner.keyspaces.create(keyspace.name, keyspace.keyCodec)
   }
 
   /**
-   * Whether the key holds a plain value. Throws `cli.collection` if it holds a collection: that record is only a
+   * Finds a plain value. Throws `cli.collection` if the key holds a collection: that record is only a
    * header, and deleting or replacing it through the `owner` interface would orphan the elements permanently.
    */
-  #hasValue(key: Uint8Array, keyspace = defaultKeyspace): boolean {
-    const record = this.store.owner.get(keyspace, key, 0, key.length)
+  #find(key: Uint8Array, keyspace: number | undefined): RecordView | undefined {
+    const record = keyspace === undefined ? undefined : this.store.owner.get(keyspace, key, 0, key.length)
     if (record !== undefined && record.tag !== plainTag) throw cliErrors.collection({ key: shortText(key) })
-    return record !== undefined
+    return record
   }
 
   #commit(changes: readonly Change[]): Promise<void> {

@@ -20,7 +20,7 @@ import { serverValueProblem } from '../limits.ts'
 import { type Keyed, mergeOrdered } from './merge.ts'
 import { type Credentials, infoField, type Reply } from './resp.ts'
 import { type Found, rangeTest, ServerLink, scanKeys, valuesAtOnce } from './server-link.ts'
-import { isOwnKey, type ScanRange, type Target, type WriteReport } from './target.ts'
+import { isOwnKey, pageEntriesMax, type ScanRange, type Target, type WriteReport } from './target.ts'
 
 const sortedKeysMax = 1_000_000
 
@@ -59,6 +59,13 @@ export class ServerTarget implements Target {
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
     return this.#link.bytesOrNone(await this.#link.call('GET', key))
+  }
+
+  async hasAny(keys: readonly Uint8Array[]): Promise<boolean> {
+    const calls: Promise<Reply>[] = []
+    for (let at = 0; at < keys.length; at += pageEntriesMax)
+      calls.push(this.#link.call('EXISTS', ...keys.slice(at, at + pageEntriesMax)))
+    return (await Promise.all(calls)).some((count) => count !== 0)
   }
 
   async put(key: Uint8Array, value: Uint8Array, ttlMs?: number): Promise<undefined> {

@@ -3,17 +3,18 @@
 import { total } from '@orbitkv/base'
 import type { SlotMap } from '@orbitkv/routing'
 import { countUserKeys } from '@orbitkv/store'
-import { cliErrors } from '../errors.ts'
 import type { Entry } from '../formats/mapping.ts'
+import { assertUnique } from '../keyspaces/unique-fields.ts'
 import type { FolderTarget } from './folder.ts'
 import { mergeOrdered } from './merge.ts'
-import { isOwnKey, type ScanRange, type Target, type WriteReport } from './target.ts'
+import { isOwnKey, type ScanRange, type Target, type TargetKeyspace, type WriteReport } from './target.ts'
 
 export interface ShardedOptions {
   readonly path: string
   readonly slots: SlotMap
   readonly valueBytesMax: number
   readonly open: (shard: number) => Promise<FolderTarget>
+  readonly keyspace?: TargetKeyspace
 }
 
 /** The statistics that are summed over shards. */
@@ -22,6 +23,7 @@ const summed = ['keysLive', 'recordsLive', 'keysIndexed', 'indexBytes', 'logByte
 export class ShardedTarget implements Target {
   readonly label: string
   readonly valueBytesMax: number
+  readonly keyspace: TargetKeyspace | undefined
   keysLeftOut = 0
   readonly #options: ShardedOptions
   readonly #shards = new Map<number, Promise<FolderTarget>>()
@@ -31,6 +33,19 @@ export class ShardedTarget implements Target {
     this.#options = options
     this.label = options.path
     this.valueBytesMax = options.valueBytesMax
+    this.keyspace = options.keyspace
+  }
+
+  /** A target for a typed keyspace of the same stores. Closing it closes those that it has used. */
+  inKeyspace(keyspace: TargetKeyspace): ShardedTarget {
+    const open = async (shard: number): Promise<FolderTarget> => (await this.#shard(shard)).inKeyspace(keyspace)
+    return new ShardedTarget({ ...this.#options, keyspace, open })
+  }
+
+  async hasAny(keys: readonly Uint8Array[]): Promise<boolean> {
+    for (const [shard, own] of Map.groupBy(keys, (key) => this.#options.slots.shardOfKey(key)))
+      if (await (await this.#shard(shard)).hasAny(own)) return true
+    return false
   }
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
@@ -38,6 +53,7 @@ export class ShardedTarget implements Target {
   }
 
   async put(key: Uint8Array, value: Uint8Array, ttlMs?: number): Promise<number> {
+    await this.#assertUnique([{ key, value, expiresAt: 0 }])
     return (await this.#ownerOf(key)).put(key, value, ttlMs)
   }
 
@@ -54,6 +70,7 @@ export class ShardedTarget implements Target {
     let left = range.limit ?? Number.POSITIVE_INFINITY
     const sources = shards.map((shard, index) => this.#ownPages(shard, this.#options.slots.shards[index], range))
     for await (const page of mergeOrdered(sources, range.reverse === true)) {
+      this.keysLeftOut = total(shards, 'keysLeftOut')
       yield page.slice(0, left)
       left -= page.length
       if (left <= 0) break
@@ -72,8 +89,10 @@ export class ShardedTarget implements Target {
    */
   write(entries: readonly Entry[]): Promise<WriteReport> {
     const written = this.#lastWrite.then(async () => {
-      const report = await this.#write(entries.filter(({ key }) => !isOwnKey(key)))
-      await this.#write(entries.filter(({ key }) => isOwnKey(key)))
+      const isProgress = ({ key }: Entry): boolean => this.keyspace === undefined && isOwnKey(key)
+      await this.#assertUnique(entries)
+      const report = await this.#write(entries.filter((entry) => !isProgress(entry)))
+      await this.#write(entries.filter(isProgress))
       return report
     })
     this.#lastWrite = written
@@ -97,12 +116,14 @@ export class ShardedTarget implements Target {
     await Promise.all(opened.map((shard) => (shard.status === 'fulfilled' ? shard.value.close() : undefined)))
   }
 
+  async #assertUnique(entries: readonly Entry[]): Promise<void> {
+    if (this.keyspace === undefined) return
+    const stores = (await this.all()).map(({ store }) => store)
+    assertUnique(stores, this.keyspace.name, entries)
+  }
+
   async #write(entries: readonly Entry[]): Promise<WriteReport> {
     const groups = Map.groupBy(entries, ({ key }) => this.#options.slots.shardOfKey(key))
-    // A shard's store would compare a unique value only with its own records.
-    if (this.#options.slots.shards.length > 1)
-      for (const shard of groups.keys())
-        if ((await this.#shard(shard)).hasUniqueFields) throw cliErrors.unique_across_shards()
     const writes = Array.from(groups, async ([shard, group]) => (await this.#shard(shard)).write(group))
     return { replaced: total(await Promise.all(writes), 'replaced') }
   }

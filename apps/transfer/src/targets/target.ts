@@ -19,7 +19,7 @@ export interface ScanRange {
   readonly withExpiry?: boolean
 }
 
-/** A typed keyspace that a target reads and writes instead of the raw keys. An import's progress stays in the raw keys. */
+/** A typed keyspace that a target reads and writes instead of the raw keys. */
 export interface TargetKeyspace {
   readonly name: string
   readonly keyCodec: string
@@ -38,6 +38,8 @@ export interface Target {
   /** The maximum value size; undefined if only the server knows it. */
   readonly valueBytesMax: number | undefined
   get(key: Uint8Array): Promise<Uint8Array | undefined>
+  /** Whether any of the keys exists. */
+  hasAny(keys: readonly Uint8Array[]): Promise<boolean>
   /** Resolves to the revision, or undefined if the target does not report one. */
   put(key: Uint8Array, value: Uint8Array, ttlMs?: number): Promise<number | undefined>
   /** Resolves to whether each key existed. */
@@ -73,7 +75,7 @@ export function isOwnKey(key: Uint8Array): boolean {
   return key.length >= ownKeyPrefix.length && ownKeyPrefix.every((byte, index) => key[index] === byte)
 }
 
-/** Whether a scan with this prefix skips the key. */
+/** Whether a scan of the raw keys with this prefix skips the key. */
 export function isHiddenKey(key: Uint8Array, prefix: Uint8Array | undefined): boolean {
   return isOwnKey(key) && (prefix === undefined || !isOwnKey(prefix))
 }

@@ -3,14 +3,14 @@
 import { accessKeyOf } from '@orbitkv/kv'
 import type { Router } from '@orbitkv/routing'
 import * as v from 'valibot'
-import { bytes, integer, readQuery } from '../fields.ts'
+import { bytes, integer, queryFlag, readQuery } from '../fields.ts'
 import { type Route, route } from '../route.ts'
 import { keyspaceField, keyspaceQuery, sessionHeader, withSession } from './common.ts'
 
 const noBytes = new Uint8Array(0)
 const checksMax = 32
 
-export function keyspacesRoute(router: Router): Route {
+export function keyspacesRoute(router: Router, services: readonly string[] = []): Route {
   const keyspace = v.object({
     name: v.string(),
     keyCodec: v.string(),
@@ -24,16 +24,26 @@ export function keyspacesRoute(router: Router): Route {
     path: '/v1/keyspaces',
     name: 'listKeyspaces',
     summary: 'List the typed keyspaces that the caller may read whole, or the one with a name',
-    query: v.strictObject({ ...readQuery, name: keyspaceQuery.keyspace }),
+    query: v.strictObject({ ...readQuery, name: keyspaceQuery.keyspace, withOthers: v.optional(queryFlag) }),
     headers: sessionHeader,
-    reply: v.object({ keyspaces: v.array(keyspace) }),
+    reply: v.object({
+      keyspaces: v.array(keyspace),
+      others: v.optional(
+        v.pipe(v.array(v.string()), v.description('With withOthers, the data besides these and database 0')),
+      ),
+    }),
     async handle(request) {
       const { caller, query } = request
       const rootOf = (name: string): Uint8Array => accessKeyOf({ name, keyCodec: '' }, noBytes)
       if (query.name === undefined) caller.authorize('orbit.range')
       else caller.authorizePrefix('orbit.range', rootOf(query.name))
       const all = await withSession(router, request, (session) => session.keyspaces(query.name))
-      return { json: { keyspaces: all.filter(({ name }) => caller.mayRead('orbit.range', rootOf(name), true)) } }
+      const keyspaces = all.filter(({ name }) => caller.mayRead('orbit.range', rootOf(name), true))
+      if (!query.withOthers) return { json: { keyspaces } }
+      const others = new Set(await withSession(router, request, (session) => session.otherData()))
+      for (const service of services) others.add(`the ${service} data`)
+      if (keyspaces.length < all.length) others.add('the keyspaces that this user may not read')
+      return { json: { keyspaces, others: [...others] } }
     },
   })
 }

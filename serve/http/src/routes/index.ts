@@ -24,6 +24,6 @@ export function addStandardRoutes(api: HttpApi, router: Router, info: ServerInfo
     ...leaseRoutes(router),
   )
   api.add(...packedRoutes(router), ...tokenRoutes(api.attach(router, info)))
-  api.add(keyspacesRoute(router), rightsRoute)
+  api.add(keyspacesRoute(router, info.services), rightsRoute)
   api.add(watchRoute(router), streamsRoute, keyspaceRoute(router), ...serverRoutes(router, info, api.routes))
 }

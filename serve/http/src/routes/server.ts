@@ -28,6 +28,8 @@ export interface ServerInfo {
   nodes(): readonly ClusterNode[]
   /** Undefined for a standalone server. */
   cluster?(): ClusterView | undefined
+  /** The services that may keep data outside the shards of the keys, such as `etcd`. */
+  readonly services?: readonly string[]
   /** Why this node should get no traffic; undefined while it is ready. */
   notReady(): string | undefined
   /** This node's metric families, as /metrics has them. */

@@ -157,5 +157,5 @@ test('the file appears only when complete, cannot be resumed, and is replaced on
   assert.equal(existsSync(join(folder, 'all.parquet.partial')), false)
   const away = await runInProcess(['export', 'nowhere/all.parquet', '--data', 'store'], { folder })
   assert.equal(away.code, 7)
-  assert.match(away.stderr, /nowhere\/all\.parquet\.partial cannot be written \(ENOENT\)/)
+  assert.match(away.stderr, /nowhere\/all\.parquet cannot be written \(ENOENT\)/)
 })

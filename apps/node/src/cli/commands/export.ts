@@ -1,159 +1,214 @@
-/** `orbit export`: writes entries to a CSV, NDJSON or Parquet file, using `@orbitkv/transfer`. */
+/** `orbit export`: writes the plain keys and the keyspaces to a CSV, NDJSON or Parquet file, using `@orbitkv/transfer`. */
 
-import { access } from 'node:fs/promises'
 import { basename, resolve } from 'node:path'
 import { prefixEnd } from '@orbitkv/bytes'
+import { codecsOf, fromTyped } from '@orbitkv/codecs'
 import {
   type ExportSink,
-  type Format,
-  fileSource,
-  findEnd,
-  type Kept,
+  type KeyspaceDefinition,
   notExported,
-  openLines,
-  openParquet,
+  type Origin,
+  openSink,
+  ShardedTarget,
 } from '@orbitkv/transfer'
 import { exportFormatOf } from '@orbitkv/transfer/basics'
-import { type ScanRange, ServerTarget, type Target } from '@orbitkv/transfer/targets'
+import { FolderTarget, type ScanRange, ServerTarget, type Target } from '@orbitkv/transfer/targets'
 import { cliErrors } from '../../errors.ts'
 import { counted, escapeText } from '../../text.ts'
 import { version } from '../../version.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { stoppedError } from '../interrupts.ts'
-import { withTarget } from '../open-target.ts'
+import { type OpenDatabase, withDatabase } from '../open-database.ts'
 import { encodingOf, rangeOf } from '../range-flags.ts'
 import { Progress } from '../terminal/progress.ts'
 
-const nothingKept: Kept = { bytes: 0, records: 0, lastKey: undefined }
+const bounds = ['prefix', 'gt', 'gte', 'lt', 'lte'] as const
+const acceptLoss =
+  'pass --plain for only the plain values, or --on-error skip for all that an export can hold; `orbit backup` copies everything'
+
+/** The plain keys or one keyspace. */
+interface Part {
+  readonly target: Target
+  readonly origin: Origin | undefined
+  readonly range: ScanRange
+}
+
+interface Selection {
+  readonly parts: readonly Part[]
+  readonly keyspaces: readonly KeyspaceDefinition[]
+  /** What --on-error skip has accepted to leave out. */
+  readonly omissions: readonly string[]
+}
 
 export async function exportFile(context: Context): Promise<number> {
   const { args, output, notes, json, interrupts, clock } = context
-  if (args.on('ignore-hangup')) interrupts.ignoreHangup()
+  interrupts.outliveLogout(args.on('ignore-hangup'))
   const file = args.operand(0) as string
   const toOutput = file === '-'
   const format = exportFormatOf(file, args.text('format'))
-  const isTyped = args.typed('keyspace')
-  if (format === 'etcd' && isTyped) throw cliErrors.flag_not_here({ flag: '--keyspace', what: 'the format etcd' })
+  const foreign =
+    format === 'etcd'
+      ? ['keyspace', 'plain', 'on-error']
+      : ['source', 'source-password', 'bump-revision', 'skip-hash-check']
+  const misplaced = foreign.find((flag) => args.typed(flag))
+  if (misplaced !== undefined) throw cliErrors.flag_not_here({ flag: `--${misplaced}`, what: `the format ${format}` })
   if (format === 'etcd') return (await import('./export-etcd.ts')).exportEtcd(context)
-  const etcdFlag = ['source', 'source-password', 'bump-revision', 'skip-hash-check'].find((flag) => args.typed(flag))
-  if (etcdFlag !== undefined) throw cliErrors.flag_not_here({ flag: `--${etcdFlag}`, what: `the format ${format}` })
   const range = { ...rangeOf(args, encodingOf(args)), withExpiry: true }
   if (toOutput && args.on('resume')) throw cliErrors.resume_needs_file({ flag: '--resume' })
   if (args.on('resume') && args.on('force')) throw cliErrors.flags_conflict({ first: '--resume', second: '--force' })
-  const startedAt = clock.monotonic()
-  const path = resolve(context.folder, file)
-  if (format === 'parquet' && args.on('resume')) {
+  if (args.on('plain') && args.typed('keyspace'))
+    throw cliErrors.flags_conflict({ first: '--plain', second: '--keyspace' })
+  if (format === 'parquet' && args.on('resume'))
     throw cliErrors.flag_not_here({ flag: '--resume', what: 'the format parquet, which cannot be resumed' })
-  }
-  const kept = args.on('resume') && format !== 'parquet' ? await keptOf(file, path, format) : undefined
-  const plan = { file, path, output, replaces: args.on('force') }
-  const summary = await withTarget(context, 'read', async (target) => {
-    const partial = new Set<string>()
-    const advice: string[] = []
-    if (target instanceof ServerTarget) target.onPartial = (note) => partial.add(note)
-    const sink = format === 'parquet' ? await openParquet(plan, version) : await openLines(plan, format, kept)
+  const startedAt = clock.monotonic()
+  const existing = args.on('resume') ? 'resume' : args.on('force') ? 'replace' : 'refuse'
+  const summary = await withDatabase(context, 'read', async (database) => {
+    const { parts, keyspaces, omissions } = await select(context, database, range)
+    const accepted = new Set(omissions.map((part) => `not exported: ${part}`))
+    if (database.plain instanceof ServerTarget && args.text('on-error') === 'skip')
+      database.plain.onPartial = (note) => accepted.add(note)
+    const path = resolve(context.folder, file)
+    const sink = await openSink({ file, path, format, keyspaces, output, existing, version })
     try {
-      const { records, finished } = await exportInto(context, { file, range, kept: kept ?? nothingKept }, target, sink)
+      const { records, finished } = await exportInto(context, parts, sink)
       await sink.finish(finished)
-      return {
-        target: target.label,
-        records,
-        finished,
-        left_out: target.keysLeftOut,
-        notes: [...partial, ...(isTyped ? [] : await notExported(target, advice))],
-        advice,
-      }
+      const { label: target, keysLeftOut: left_out } = database.plain
+      return { target, records, finished, left_out, notes: [...accepted], advice: [], resumed_at: sink.kept.records }
     } finally {
       await sink.close()
     }
   })
   const seconds = Math.round(clock.monotonic() - startedAt) / 1000
   // If the records go to standard output, the summary goes to standard error.
-  const document = { file, format, ...summary, resumed_at: kept?.records ?? 0, seconds }
+  const document = { file, format, ...summary, seconds }
   if (json) await (toOutput ? notes.line(JSON.stringify(document)) : output.json(document))
   else if (summary.finished) {
     notes.line(
       `exported ${counted(summary.records, 'record')} of ${summary.target} to ${toOutput ? 'standard output' : file} in ${seconds} s`,
     )
     if (summary.left_out > 0) notes.line(`${counted(summary.left_out, 'key')} without a plain value skipped`)
-    for (const note of [...summary.notes, ...summary.advice]) notes.line(escapeText(note))
+    for (const note of summary.notes) notes.line(escapeText(note))
   }
   if (summary.finished) return exitCodes.ok.code
   if (format === 'parquet') throw stoppedError(interrupts, `${file} was not written; run the same command again`)
-  const next = toOutput ? 'standard output cannot be resumed' : 'run the same command with --resume to continue'
-  throw stoppedError(interrupts, `${counted(summary.records, 'record')} written to ${file}; ${next}`)
+  const next = toOutput
+    ? '-; standard output cannot be resumed'
+    : `${file}.partial; run the same command with --resume to continue`
+  throw stoppedError(interrupts, `${counted(summary.records, 'record')} written to ${next}`)
 }
 
-interface ExportPlan {
-  readonly file: string
-  readonly range: ScanRange
-  readonly kept: Kept
+/** Throws `cli.left_out` if the target has data that the export cannot hold, and that no flag has deselected. */
+async function select({ args }: Context, database: OpenDatabase, range: ScanRange): Promise<Selection> {
+  const { plain } = database
+  if (plain instanceof FolderTarget || plain instanceof ShardedTarget)
+    for (const shard of await plain.all()) shard.pin()
+  const name = args.text('keyspace')
+  const plainPart = { target: plain, origin: undefined, range }
+  if (name === undefined && (args.on('plain') || bounds.some((bound) => range[bound] !== undefined)))
+    return { parts: [plainPart], keyspaces: [], omissions: [] }
+  const { omissions, reachesKeyspaces } =
+    name === undefined ? await notExported(plain, await database.client()) : { omissions: [], reachesKeyspaces: true }
+  if (omissions.length > 0 && args.text('on-error') !== 'skip')
+    throw cliErrors.left_out({ what: 'the export', parts: omissions.join(', and '), advice: acceptLoss })
+  if (!reachesKeyspaces) return { parts: [plainPart], keyspaces: [], omissions }
+  const all = await database.keyspaces()
+  const keyspaces = await all.list(name)
+  if (name !== undefined && keyspaces.length === 0) throw cliErrors.no_keyspace({ keyspace: name })
+  const parts = keyspaces.map((keyspace): Part => {
+    const origin = { name: keyspace.name, codecs: codecsOf(keyspace) }
+    const own = encodingOf(args) === 'text' ? typedRange(range, origin) : range
+    return { target: all.targetOf(keyspace), origin, range: own }
+  })
+  return { parts: name === undefined ? [plainPart, ...parts] : parts, keyspaces, omissions }
+}
+
+/** Encodes the bounds by the key codec. A prefix of a tuple covers the keys that begin with its elements. */
+function typedRange({ prefix, ...range }: ScanRange, { name, codecs: { key: codec } }: Origin): ScanRange {
+  function encode(bound: string, typed: Uint8Array): Uint8Array {
+    const given = Buffer.from(typed).toString()
+    try {
+      if (bound === 'prefix' && codec?.prefixEnd === undefined)
+        throw new Error('its keys have no prefixes; use --gte and --lt')
+      return fromTyped(codec, given)
+    } catch (error) {
+      const fault = `does not fit the key codec of ${name} (${(error as Error).message})`
+      throw cliErrors.flag_invalid({ flag: `--${bound}`, given, fault, command: 'export' })
+    }
+  }
+  const typed: { -readonly [Name in keyof ScanRange]: ScanRange[Name] } = range
+  for (const bound of bounds) if (typed[bound] !== undefined) typed[bound] = encode(bound, typed[bound])
+  if (prefix === undefined) return typed
+  const gte = encode('prefix', prefix)
+  const lt = codec!.prefixEnd!(gte)
+  return { ...typed, gte, ...(lt && { lt }) }
 }
 
 async function exportInto(
-  context: Context,
-  plan: ExportPlan,
-  target: Target,
+  { args, clock, interrupts, progress: surface }: Context,
+  parts: readonly Part[],
   sink: ExportSink,
 ): Promise<{ records: number; finished: boolean }> {
-  const { clock, interrupts } = context
-  const { file, range, kept } = plan
+  const { last, records: before } = sink.kept
+  const file = args.operand(0) as string
+  const limit = args.number('limit') ?? Number.POSITIVE_INFINITY
+  const label = `exporting ${file === '-' ? 'to standard output' : basename(file)}`
+  const total = await totalOf(parts, limit)
   const progress = new Progress({
-    surface: context.progress,
+    surface,
     clock,
-    label: `exporting ${file === '-' ? 'to standard output' : basename(file)}`,
+    label,
     unit: 'records',
-    total: context.args.typed('keyspace') ? undefined : await totalOf(target, range),
-    countBefore: kept.records,
-    doneBefore: kept.records,
+    total,
+    countBefore: before,
+    doneBefore: before,
   })
-  let records = kept.records
-  let finished = true
+  const acceptsCollections = args.on('plain') || args.text('on-error') === 'skip'
+  // It is checked before a page is written, so that a resumed export meets the same key again.
+  function refuseCollections({ keysLeftOut }: Target): void {
+    if (keysLeftOut > 0 && !acceptsCollections)
+      throw cliErrors.left_out({
+        what: 'the export',
+        parts: 'the keys that hold Redis collections',
+        advice: acceptLoss,
+      })
+  }
+  const resumedIn =
+    last === undefined ? -1 : parts.findIndex(({ origin }) => origin?.name === last.destination?.definition.name)
+  if (last !== undefined && resumedIn < 0) throw cliErrors.export_changed({ file })
+  let records = before
   try {
-    for await (const page of target.pages(rangeAfter(range, kept))) {
-      await sink.add(page)
-      records += page.length
-      progress.update(records, records)
-      finished = !interrupts.signal.aborted
-      if (!finished) break
+    for (const [index, { target, origin, range }] of parts.entries()) {
+      if (index < resumedIn) continue
+      const rest = index === resumedIn ? rangeAfter(range, last!.key) : range
+      const left = limit === Number.POSITIVE_INFINITY ? {} : { limit: Math.max(limit - records, 0) }
+      for await (const page of target.pages({ ...rest, ...left })) {
+        refuseCollections(target)
+        await sink.add(page, origin)
+        records += page.length
+        progress.update(records, records)
+        if (interrupts.signal.aborted) return { records, finished: false }
+      }
+      refuseCollections(target)
     }
+    return { records, finished: true }
   } finally {
     progress.finish()
   }
-  return { records, finished }
 }
 
-/** The expected number of records; undefined if the range has bounds. */
-async function totalOf(target: Target, { prefix, gt, gte, lt, lte, limit }: ScanRange): Promise<number | undefined> {
-  if ([prefix, gt, gte, lt, lte].some((bound) => bound !== undefined)) return undefined
-  return Math.min(await target.count(), limit ?? Number.POSITIVE_INFINITY)
-}
-
-async function keptOf(file: string, path: string, format: Format): Promise<Kept> {
-  try {
-    await access(path)
-  } catch {
-    // A missing file is not an error, so that scripts can always pass --resume.
-    return nothingKept
-  }
-  const source = await fileSource(file, path)
-  try {
-    return await findEnd(source, format)
-  } finally {
-    await source.close()
-  }
+/** The expected number of records; undefined if a range has bounds, or if the target does not count cheaply. */
+async function totalOf(parts: readonly Part[], limit: number): Promise<number | undefined> {
+  if (parts.some(({ target, range }) => 'client' in target || bounds.some((bound) => range[bound]))) return undefined
+  const counts = await Promise.all(parts.map(({ target }) => target.count()))
+  return Math.min(
+    counts.reduce((sum, count) => sum + count, 0),
+    limit,
+  )
 }
 
 /** The part of the range that remains to be exported. */
-function rangeAfter(range: ScanRange, { lastKey, records }: Kept): ScanRange {
-  if (lastKey === undefined) return range
-  const { prefix, gte: _gte, gt: _gt, limit, ...rest } = range
+function rangeAfter({ prefix, gte: _gte, ...rest }: ScanRange, lastKey: Uint8Array): ScanRange {
   const end = prefix === undefined ? undefined : prefixEnd(prefix)
-  return {
-    ...rest,
-    gt: lastKey,
-    ...(end === undefined ? {} : { lt: end }),
-    ...(limit === undefined ? {} : { limit: Math.max(limit - records, 0) }),
-  }
+  return { ...rest, gt: lastKey, ...(end === undefined ? {} : { lt: end }) }
 }

@@ -52,7 +52,8 @@ export function start(worker: WorkerContext): Component {
     notReady: worker.shared(readiness).notReady,
     metrics: worker.nodeMetrics,
   }
-  addStandardRoutes(api, worker.router, info)
+  const services = [config.get('etcd.port') >= 0 ? ['etcd'] : [], config.get('orders.file') ? ['orders'] : []].flat()
+  addStandardRoutes(api, worker.router, { ...info, services })
   api.add(...requestRoutes(worker))
   if (config.get('etcd.port') >= 0) api.add(etcdRoute(worker))
   api.add(...redisRoutes(worker), ...clientRoutes(worker), ...historyRoutes(worker, info.metrics))

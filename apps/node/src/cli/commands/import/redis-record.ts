@@ -1,10 +1,8 @@
 /**
- * What an import from Redis keeps in its target until it succeeds: a progress record and a ledger, under reserved keys. After a
- * busy source, both move into a file, unless --replace has made the ledger unnecessary.
+ * What an import from Redis keeps in its target until it succeeds: a progress record and a ledger, under reserved keys.
  * docs/operating/moving.md has the table of states and endings.
  */
 
-import { assert } from '@orbitkv/base'
 import {
   decodeProgress,
   encodeProgress,
@@ -16,7 +14,6 @@ import {
 import { cliErrors } from '../../../errors.ts'
 import { counted } from '../../../text.ts'
 import type { Context } from '../../context.ts'
-import { ParkedFile } from './redis-parked.ts'
 import type { RedisTarget } from './redis-target.ts'
 import { noCounts } from './summary.ts'
 
@@ -31,51 +28,36 @@ const ledgerSuffix = '\0ledger'
 export interface ImportRecord {
   /** The progress of the earlier run that this one continues. */
   readonly from: MirrorProgress | undefined
-  /** Whether that run has ended with success, though behind its source. */
-  readonly isRepeated: boolean
   /** Undefined if the import may change any key. */
   readonly ledger: Ledger | undefined
   save(progress: MirrorProgress): Promise<void>
   /** Keeps what the run has done, after it has stopped or failed. A run that never began stores nothing. */
   keep(): Promise<void>
-  /** Moves the record out of the target, after the source has changed during the last comparison. Resolves to notes on that. */
-  park(): Promise<string[]>
   /** Removes the records of this and of all earlier imports from Redis, which describe the target no longer. */
   remove(): Promise<void>
 }
 
 /** Loads the record of an earlier run. If there is none, the target must be empty unless --replace is given. */
 export async function openRecord(context: Context, source: string, target: RedisTarget): Promise<ImportRecord> {
-  const { args, notes, json, folder } = context
+  const { args, notes, json } = context
   const { connection, label } = target
   const key = progressKey(source)
   const options = `--format redis --on-error ${args.text('on-error') ?? 'stop'}`
-  const file = new ParkedFile(folder, source, label)
-  const inTarget = await connection.bytes('GET', key)
-  const isNew = inTarget === null && !args.on('replace')
+  const value = await connection.bytes('GET', key)
+  const isNew = value === null && !args.on('replace')
   const keys = isNew ? await countKeys(connection) : 0
-  if (args.on('replace') && inTarget === null) await refuseOtherDatabase(target, file)
-  if (args.on('replace') || (isNew && keys === 0)) await file.remove()
-  const parked = await file.read()
-  const value = inTarget ?? parked?.progress ?? null
+  if (args.on('replace') && value === null) await refuseOtherDatabase(target)
   if (value === null && keys > 0) throw cliErrors.target_not_empty({ target: label, keys })
   const ledgerKey = Buffer.concat([key, Buffer.from(ledgerSuffix)])
-  const stored = await Ledger.load(connection, ledgerKey, parked?.ledger)
+  const stored = await Ledger.load(connection, ledgerKey)
   const earlier: RedisProgress | undefined = value === null ? undefined : JSON.parse(Buffer.from(value).toString())
-  const isRepeated = stored.isParked && earlier?.settingBefore === undefined
   const startsOver = value === null || args.on('restart')
   const from = startsOver ? undefined : decodeProgress<RedisProgress>(value, source, options)
   if (from !== undefined && !json) notes.line(`continuing ${source} after ${counted(from.records, 'key')}`)
   const ledger = await ledgerOf(context, connection, ledgerKey, stored, earlier)
   let saved = value
-  const removeKeys = async (): Promise<void> => {
-    await connection.call('DEL', key)
-    await ledger?.remove()
-    for (const other of await ownKeys(connection)) await removeLeftover(connection, other)
-  }
   return {
     from,
-    isRepeated,
     ledger,
     async save(progress) {
       const record: RedisProgress = { version: 1, source, options, ...noCounts, ...progress }
@@ -87,24 +69,10 @@ export async function openRecord(context: Context, source: string, target: Redis
     async keep() {
       if (saved !== null) await ledger?.save()
     },
-    async park() {
-      if (ledger === undefined) {
-        await removeKeys()
-        const needs = args.on('replace') ? [] : ['--replace, because the import was begun that way']
-        if (target.ignoredDatabase !== undefined) needs.push('--url without ?db=, because database 0 now has keys')
-        return needs.map((need) => `a further pass needs ${need}`)
-      }
-      assert(saved !== null, 'an import saves its progress before it compares')
-      const note = await file.write(saved, ledger).then(
-        () => `a further pass from this folder needs ${file.path}; if none will follow, delete that file`,
-        (error) => `a further pass needs --replace, because its record could not be written: ${error.message}`,
-      )
-      await removeKeys()
-      return [note]
-    },
     async remove() {
-      await file.remove()
-      await removeKeys()
+      await connection.call('DEL', key)
+      await ledger?.remove()
+      for (const other of await ownKeys(connection)) await removeLeftover(connection, other)
     },
   }
 }
@@ -128,12 +96,9 @@ async function ledgerOf(
   return ledger.isStored || (earlier.isCopied && !args.on('follow')) ? ledger : undefined
 }
 
-/** Keeps --replace from deleting keys in a database that the URL does not name, unless an earlier run has filled it. */
-async function refuseOtherDatabase(
-  { connection, label, ignoredDatabase }: RedisTarget,
-  file: ParkedFile,
-): Promise<void> {
-  if (ignoredDatabase === undefined || (await file.read()) !== undefined || (await countKeys(connection)) === 0) return
+/** Keeps --replace from deleting keys in a database that the URL does not name. */
+async function refuseOtherDatabase({ connection, label, ignoredDatabase }: RedisTarget): Promise<void> {
+  if (ignoredDatabase === undefined || (await countKeys(connection)) === 0) return
   const fault = `--replace would replace the keys of database 0, not ${ignoredDatabase}; if that is intended, remove ?db=`
   throw cliErrors.bad_url({ url: label, fault })
 }

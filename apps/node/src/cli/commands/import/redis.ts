@@ -9,6 +9,7 @@ import {
   parseSourceAddress,
   Rejects,
   type SourceAddress,
+  type SourceSurvey,
 } from '@orbitkv/transfer'
 import { jsonFromBytes } from '@orbitkv/transfer/basics'
 import { queriedDatabases } from '@orbitkv/transfer/targets'
@@ -41,26 +42,19 @@ export async function importRedis(context: Context): Promise<number> {
     notes.line(
       `this command ignores ?db=${other}, and copies database ${address.database}; for the other, end the URL with /${other}`,
     )
-  const { isCutOff, ...summary } = await withRedisTarget(context, (target) => importInto(context, address, target))
+  const summary = await withRedisTarget(context, (target) => importInto(context, address, target))
   const { finished, mended, records, file } = summary
   printAdvice(context, summary)
   if (json) await output.json(summary)
-  else if (finished) await output.lines(redisLines(summary, isCutOff))
+  else if (finished) await output.lines(redisLines(summary))
   if (!finished) {
     throw stoppedError(interrupts, `${counted(records, 'key')} of ${file} imported; run the same command to continue`)
   }
   if (mended === 0) return exitCodes.ok.code
-  if (args.on('follow')) throw cliErrors.source_still_written({ source: file, mended })
-  if (!json)
-    notes.line(`${file} changed during the import; stop its writers and run the same command again to copy the rest`)
-  return exitCodes.ok.code
+  throw cliErrors.source_still_written({ source: file, mended })
 }
 
-async function importInto(
-  context: Context,
-  address: SourceAddress,
-  target: RedisTarget,
-): Promise<RedisSummary & { readonly isCutOff: boolean }> {
+async function importInto(context: Context, address: SourceAddress, target: RedisTarget): Promise<RedisSummary> {
   const { args, clock, interrupts } = context
   const startedAt = clock.monotonic()
   const record = await openRecord(context, address.url, target)
@@ -78,7 +72,7 @@ async function importInto(
     ...(args.on('follow') && { isAbandoned: watchAbandonment(context) }),
     mayHaveEvicted: () => mayHaveEvicted(target, from !== undefined),
     from,
-    isRepeated: record.isRepeated,
+    admit: (survey) => refuseOmissions(context, address, omissionsOf(address, survey)),
     ledger,
     view: viewOf(context),
     async save(progress) {
@@ -101,6 +95,7 @@ async function importInto(
     result = await mirror.run()
     await rejects?.current.flush()
     if (result.comparison !== undefined) await refuseWritten(address, target, result.comparison, from !== undefined)
+    if (result.finished) refuseOmissions(context, address, omissionsOf(address, result, result.comparison))
   } catch (error) {
     // The first error matters more.
     await record.keep().catch(() => undefined)
@@ -109,14 +104,7 @@ async function importInto(
     await rejects?.current.close()
   }
   const { finished, comparison } = result
-  const notes = omissionsOf(result)
-  const { lostPrimary } = result
-  if (lostPrimary !== undefined)
-    notes.push(`${address.url} is a replica without a link to its primary ${lostPrimary}, so it may lack later writes`)
-  if (!finished) await record.keep()
-  else if (comparison?.repaired === 0) await record.remove()
-  else if (args.on('follow')) await record.keep()
-  else notes.push(...(await record.park()))
+  await (finished && comparison?.repaired === 0 ? record.remove() : record.keep())
   const { verified = 0, repaired: mended = 0, expired = 0, removed = 0 } = comparison ?? {}
   const rejected = comparison?.refused ?? refused
   return {
@@ -130,13 +118,15 @@ async function importInto(
     rejected,
     expired,
     rejects_file: rejected > 0 ? (rejects?.current.path ?? null) : null,
-    notes,
-    advice: result.besidesKeys.map((part) => `not imported, since only keys are: ${part}`),
+    notes: omissionsOf(address, result, comparison).map((part) => `not imported: ${part}`),
+    advice:
+      result.users > 0
+        ? [`the source has ${counted(result.users, 'user')} besides the default one; create them in the target`]
+        : [],
     verified,
     mended,
     followed: result.followed,
     followed_by: result.followedBy ?? null,
-    isCutOff: lostPrimary !== undefined,
     seconds: Math.round(clock.monotonic() - startedAt) / 1000,
   }
 }
@@ -163,20 +153,28 @@ async function mayHaveEvicted({ connection }: RedisTarget, isResumed: boolean): 
   return /^evicted_keys:[1-9]/m.test(info) || (isResumed && isCache)
 }
 
-function omissionsOf({ otherDatabases, expiringHashes, comparison }: MirrorResult): string[] {
+/** What the target lacks, or has in another form. */
+function omissionsOf({ namesDatabase }: SourceAddress, survey: SourceSurvey, comparison?: Comparison): string[] {
+  const { otherDatabases, expiringHashes, besidesKeys, lostPrimary } = survey
   const { removed = 0, pendingLeftOut = 0 } = comparison ?? {}
   const { handedBack = 0, idempotency = 0 } = comparison?.streamGaps ?? {}
-  const notes = otherDatabases.map((keys) => `not imported: ${keys}`)
-  if (handedBack > 0)
-    notes.push(
-      `in ${counted(handedBack, 'stream')}, the messages that XNACK handed back now belong to a consumer with an empty name; XAUTOCLAIM takes them`,
-    )
-  if (idempotency > 0) notes.push(`not imported: the idempotency IDs of ${counted(idempotency, 'stream')}`)
-  if (pendingLeftOut > 0)
-    notes.push(`not imported: the pending state of ${counted(pendingLeftOut, 'deleted stream message')}`)
-  if (expiringHashes > 0) notes.push(`not imported: the expiry of hash fields in ${counted(expiringHashes, 'key')}`)
-  if (removed > 0) notes.push(`missing in the target: ${counted(removed, 'key')}, which this cache may have evicted`)
-  return notes
+  return [
+    ...(namesDatabase ? [] : otherDatabases),
+    ...besidesKeys,
+    expiringHashes > 0 && `the expiry of hash fields in ${counted(expiringHashes, 'key')}`,
+    handedBack > 0 && `the state of the messages that XNACK handed back in ${counted(handedBack, 'stream')}`,
+    idempotency > 0 && `the idempotency IDs of ${counted(idempotency, 'stream')}`,
+    pendingLeftOut > 0 && `the pending state of ${counted(pendingLeftOut, 'deleted stream message')}`,
+    removed > 0 && `${counted(removed, 'key')} that this cache may have evicted`,
+    lostPrimary !== undefined && `any later writes of the primary ${lostPrimary}, to which this replica has no link`,
+  ].filter((part) => part !== false)
+}
+
+function refuseOmissions({ args }: Context, { url }: SourceAddress, omissions: readonly string[]): void {
+  if (omissions.length === 0 || args.text('on-error') === 'skip') return
+  const choose = / in database \d+$/.test(omissions[0]) ? 'end the URL with /0 to copy only that database, or ' : ''
+  const advice = `${choose}pass --on-error skip to accept that`
+  throw cliErrors.left_out({ what: `the import of ${url}`, parts: omissions.join(', and '), advice })
 }
 
 /**
@@ -228,18 +226,14 @@ function viewOf({ progress: surface, notes, clock, json }: Context): MirrorView 
   }
 }
 
-function redisLines(summary: RedisSummary, isCutOff: boolean): string[] {
-  const { file, target, verified, mended, followed, followed_by } = summary
+function redisLines(summary: RedisSummary): string[] {
+  const { file, target, verified, mended, followed, followed_by, rejected, notes } = summary
   const lines = summaryLines(summary, 'key')
   if (followed_by !== null) lines.push(`${counted(followed, 'change')} followed by ${followed_by}`)
-  const exception =
-    summary.rejected > 0 || summary.notes.some((note) => !/ in database \d+$/.test(note))
-      ? ', except as noted above'
-      : ''
   const compared = `${counted(verified, 'key')} compared`
   if (mended > 0) lines.push(`${compared}, of which ${thousands(mended)} differed and were copied again`)
-  else if (isCutOff)
-    lines.push(`${compared} with the replica only; if its primary still runs, import that with --replace`)
-  else lines.push(`verified: ${compared}, ${file} and ${target} are equal${exception}`)
+  else if (rejected > 0 || notes.length > 0)
+    lines.push(`${compared}; ${target} has all but what --on-error skip has accepted`)
+  else lines.push(`verified: ${compared}, ${file} and ${target} are equal`)
   return lines
 }

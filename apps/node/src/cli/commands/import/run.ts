@@ -6,7 +6,6 @@ import { cliErrors } from '../../../errors.ts'
 import type { Context } from '../../context.ts'
 
 const files: readonly ImportFormat[] = ['csv', 'tsv', 'ndjson', 'json']
-const redisOnly: readonly ImportFormat[] = ['redis']
 /** The formats that each flag applies to. Unlisted flags apply to all. */
 const flagsOf: Readonly<Record<string, readonly ImportFormat[]>> = {
   key: files,
@@ -18,14 +17,15 @@ const flagsOf: Readonly<Record<string, readonly ImportFormat[]>> = {
   delimiter: files,
   encoding: files,
   'header-line': ['csv', 'tsv'],
+  quoting: ['csv', 'tsv'],
   'no-quoting': ['csv', 'tsv'],
   'backslash-escapes': ['csv', 'tsv'],
   columns: ['csv', 'tsv'],
   types: ['csv', 'tsv'],
   array: ['json', 'ndjson'],
   database: ['lmdb'],
-  follow: redisOnly,
-  replace: redisOnly,
+  follow: ['redis'],
+  replace: [...files, 'redis'],
   'bump-revision': ['etcd'],
   'mark-compacted': ['etcd'],
   'skip-hash-check': ['etcd'],
@@ -35,20 +35,25 @@ const flagsOf: Readonly<Record<string, readonly ImportFormat[]>> = {
 export async function importSource(context: Context): Promise<number> {
   const { args, folder, interrupts } = context
   const name = args.operand(0) as string
-  if (args.on('ignore-hangup')) {
-    // The hangup may end the writer of a pipe, which looks like the end of the data.
-    if (name === '-') throw cliErrors.flag_not_here({ flag: '--ignore-hangup', what: 'an import from standard input' })
-    interrupts.ignoreHangup()
-  }
   const path = resolve(folder, name)
   const format = await importFormatOf(name, path, args.text('format'))
   refuseFlags(context, format)
-  if (args.typed('key-codec') && !args.typed('keyspace'))
-    throw cliErrors.flag_not_here({ flag: '--key-codec', what: 'an import without --keyspace' })
-  if (format === 'level' || format === 'lmdb') return (await import('./folder.ts')).importFolder(context, format, path)
+  for (const flag of ['key-codec', 'value-codec'])
+    if (args.typed(flag) && !args.typed('keyspace'))
+      throw cliErrors.flag_not_here({ flag: `--${flag}`, what: 'an import without --keyspace' })
+  if (format === 'csv' || format === 'tsv' || format === 'ndjson' || format === 'json') {
+    const { fileSource, inputSource } = await import('@orbitkv/transfer')
+    const source = name === '-' ? inputSource(context.input) : await fileSource(name, path)
+    // The hangup may end the writer of a pipe, which looks like the end of the data.
+    if (source.bytes !== undefined) interrupts.outliveLogout(args.on('ignore-hangup'))
+    else if (args.on('ignore-hangup'))
+      throw cliErrors.flag_not_here({ flag: '--ignore-hangup', what: 'an import from a pipe' })
+    return (await import('./file.ts')).importFile(context, format, source)
+  }
+  interrupts.outliveLogout(args.on('ignore-hangup'))
   if (format === 'etcd') return (await import('./etcd.ts')).importEtcd(context)
   if (format === 'redis') return (await import('./redis.ts')).importRedis(context)
-  return (await import('./file.ts')).importFile(context, format)
+  return (await import('./folder.ts')).importFolder(context, format, path)
 }
 
 /** Rejects flags that do not apply to the format, instead of silently ignoring them. */

@@ -45,7 +45,7 @@ for (const [name, content, expected, flags = '--key id', says = /imported/] of [
   ['users.csv.gz', gzipSync('id,name\n7,Ada\n'), ada],
   ['utf-16.csv', utf16, ada],
   ['utf-16be.csv', Buffer.from(utf16).swap16(), ada],
-  ['utf-16-unmarked.csv.gz', gzipSync(utf16.subarray(2)), ada],
+  ['utf-16-unmarked.csv.gz', gzipSync(utf16.subarray(2)), ada, '--key id --encoding utf-16le'],
   [
     'windows-1252.csv',
     Buffer.from('id,name\n7,Ren\xe9 \x80\n', 'latin1'),
@@ -55,7 +55,6 @@ for (const [name, content, expected, flags = '--key id', says = /imported/] of [
   ['empty-headers.csv', 'id,name,,\n7,Ada,,\n', ada],
   ['unnamed.csv', 'id,,\n7,,x\n', { 7: '{"id":"7","column_3":"x"}' }],
   ['title.csv', 'Users,\n\nid,name\n7,Ada\n', ada, undefined, /skipped 2 lines above the header/],
-  ['title-row.csv', 'Users\nid;name\n7;Ada\n', { '0000000001': ada[7] }, '--key {row}'],
   ['wide-title.csv', 'Users,2026\nid,name\n7,Ada\n', ada, '--key id --header-line 2'],
   ['header-case.csv', ' ID , name\n7,Ada\n', { 7: '{"ID":"7","name":"Ada"}' }],
   ['unused.csv', 'id,name,note\n7,Ada,x\n', { 7: 'Ada' }, '--key id --value name', /--value leaves out note/],
@@ -72,20 +71,6 @@ for (const [name, content, expected, flags = '--key id', says = /imported/] of [
   ],
   ['number-value.ndjson', '{"id":1,"price":19.90}\n', { 1: '19.90' }, '--key id --value price'],
   [
-    'prices.csv',
-    'id,price,zip\n7,9.5,01234\n',
-    { 7: '{"id":"7","price":"9.5","zip":"01234"}' },
-    undefined,
-    /as text; .*--types price:number\n/,
-  ],
-  [
-    'spaced.csv',
-    'id,Unit price\n7,9\n',
-    { 7: '{"id":"7","Unit price":"9"}' },
-    undefined,
-    /--types 'Unit price:number'/,
-  ],
-  [
     'typed.csv',
     'id,Price,sold,zip\r\n7, +09.50 ,TRUE,1\r\n8,,no,2\r\n9,-.5E+3,,3\r\n',
     {
@@ -97,16 +82,8 @@ for (const [name, content, expected, flags = '--key id', says = /imported/] of [
     /^imported [^\n]*\n$/,
   ],
   ['german.csv', 'id;n\n7;-2,5\n', { 7: '{"id":"7","n":-2.5}' }, '--key id --types n:decimal-comma'],
-  [
-    'commas.csv',
-    'id;n;m\n7;2,5;1,234\n',
-    { 7: '{"id":"7","n":"2,5","m":"1,234"}' },
-    undefined,
-    /--types n:decimal-comma,m:number\n/,
-  ],
   ['headerless.csv', '\ufeff7;Ada\r\n', ada, '--key id --columns id,name'],
   ['renamed.csv', 'Nr,Vorname\n7,Ada\n', ada, '--key id --columns id,name --header-line 1'],
-  ['no-header.csv', '6,Bob\n7,Ada\n', { '0000000001': 'Ada' }, '--key {row} --value Bob', /has a number; .*--columns/],
   [
     'escapes.csv',
     'id,name\n1,"a \\"b\\"\nc\\\\"\n2,5\\" x\\,y\\\nz\n3,"C:\\dir ""q"" "\n',
@@ -115,19 +92,25 @@ for (const [name, content, expected, flags = '--key id', says = /imported/] of [
     /^imported [^\n]*\n$/,
   ],
   [
-    'unescaped.csv',
-    'id,name\n1,5\\" pipe\n',
-    { 1: '5\\" pipe' },
-    '--key id --value name',
-    /line 2 .*--backslash-escapes/,
-  ],
-  [
     'nested.json',
     '{"a":"\\"items\\":[","b":[{"items":[5]}],"items":[{"id":1},\n{"id":2}],"c":{}}',
     two,
     '--key id --array items',
   ],
   ['pages.ndjson', '{"d":{"i":[{"id":1}]}}\n{"d":{"i":[]}}\n{"d":{"i":[{"id":2}]}}\n', two, '--key id --array d.i'],
+  ['title-row.csv', 'Users\nid;name\n7;Ada\n', { '0000000001': ada[7] }, '--key {row} --header-line 2'],
+  ['one-column.csv', 'name\nSmith; John\n', { '0000000001': '{"name":"Smith; John"}' }, '--key {row} --header-line 1'],
+  ['excel.txt', Buffer.from('\ufeffid\tname\r\n7\tAda\r\n', 'utf16le'), ada],
+  ['marked.csv', '\ufeffid,name\n7,José\n', { 7: 'José' }, '--key id --value name --encoding windows-1252'],
+  ['joined.csv', '\ufeffid,name\n\ufeffid,name\n7,Ada\n', ada, undefined, /skipped 1 line with the header again/],
+  ['padded.csv', 'id, name\n7, Ada \n8, " G, H"\n', { ...ada, 8: '{"id":"8","name":" G, H"}' }],
+  ['unpadded.csv', 'id,name\n7, Ada\n', { 7: '{"id":"7","name":" Ada"}' }],
+  ['equal-rows.csv', 'id,name\n7,Ada\n7,Ada\n', ada],
+  ['changes.csv', 'id,name\n7,Eve\n7,Ada\n', ada, '--key id --replace'],
+  ['spaced-ids.json', '[{"id":"A"},{"id":"A "}]', { A: '{"id":"A"}', 'A ': '{"id":"A "}' }],
+  ['map.json', '{\n "1": {\n  "id": 1\n },\n "2" : {"id":2}, "a:": "text"}', { ...two, 'a:': 'text' }, ''],
+  ['lists.json', '{"a":[{"id":1}]}', { a: '[{"id":1}]' }, '--array .'],
+  ['quoted.tsv', '"id"\t"name"\n7\t"Ada"\n', ada],
   ['whole.json', '{"id":1,"rows":[{}]}', { 1: '{"id":1,"rows":[{}]}' }, undefined, /--array rows/],
 ] as const) {
   test(`${name} is imported`, async () => {
@@ -157,7 +140,12 @@ for (const [name, content, flags, message] of [
     /:2:3: "n" is "1,234", not a number .*decimal-comma/,
   ],
   ['point.csv', () => 'id;n\n1;1.234\n', '--key id --types n:decimal-comma', /"n" is "1.234", not a number/],
-  ['no-type.csv', () => 'id,n\n', '--key id --types n:int', /one of string, number, decimal-comma, boolean/],
+  [
+    'no-type.csv',
+    () => 'id,n\n',
+    '--key id --types n:int',
+    /one of string, optional, number, decimal-comma, boolean, json/,
+  ],
   ['no-column.csv', () => 'id,n\n', '--key id --types m:number', /has no column m/],
   ['no-names.csv', () => '7,Ada\n', '--key id', /without a header, pass --columns/],
   ['backslashes.csv', () => 'id,n\n1,"a \\"b\\" c"\n', '--key id', /pass --backslash-escapes/],
@@ -171,7 +159,15 @@ for (const [name, content, flags, message] of [
   ['other-path.json', () => '{"items":[{"id":1}]}', `${skipping} --array rows`, /there is no array at rows/],
   ['cut-nested.json', () => '{"items":[{"id":1}],"next":', `${skipping} --array items`, /ends inside a JSON value/],
   ['cut.csv.gz', () => gzipSync('id,name\n7,Ada\n').subarray(0, -6), '--key id', /invalid gzip data/],
-  ['book.csv', () => 'PK\x03\x04', '--key id', /is a ZIP archive or a spreadsheet/],
+  ['book.csv', () => 'PK\x03\x04\x14\0', '--key id', /is not UTF-8; save a workbook/],
+  ['unmarked.csv', () => utf16.subarray(2), '--key {row}', /--encoding utf-16le/],
+  ['unmarked.ndjson', () => Buffer.from(two[1], 'utf16le'), '--key id', /--encoding utf-16le/],
+  ['no-header.csv', () => '6,Bob\n7,Ada\n', '--key {row}', /:1:1: the header has a number.*--columns/],
+  ['titled.csv', () => 'Users,,\nid,name,city\n', '--key {row}', /:1:1: this line may be a title.*--header-line/],
+  ['map-with-key.json', () => '{"1":{"id":1}}', '--key id', /leave out --key if the file is one object/],
+  ['wrapper.json', () => '{"rows":[{"id":1}]}', '', /--array rows and --key .* or --array \./],
+  ['objects.json', () => '{"id":1}\n{"id":2}\n', '', /:2:1: has a second object; name the key with --key/],
+  ['empty.json', () => '', '--key id', /is empty/],
   ['cut.json', () => '[{"id":1},', skipping, /the JSON array is not closed/],
   [
     'long.csv',
@@ -198,7 +194,7 @@ test('an oversize NDJSON line is one rejected record', async () => {
 })
 
 test('a compressed UTF-16 JSON array resumes after a corrected record', async () => {
-  const file = (second: string) => gzipSync(Buffer.from(`[{"id":1},\n${second}]`, 'utf16le'))
+  const file = (second: string) => gzipSync(Buffer.from(`\ufeff[{"id":1},\n${second}]`, 'utf16le'))
   const { data, stderr } = await load('resumed.json.gz', file('5'), '--key id')
   assert.match(stderr, /:2:1: is JSON but not an object/)
   const { text } = await orbit(`import resumed.json.gz --key id --data ${data}`, { 'resumed.json.gz': file(two[2]) })
@@ -260,12 +256,25 @@ test('ambiguous, oversize and deeply nested plans and configurations are refused
   const files = {
     'comma.toml': plan('1,5KB'),
     'good.toml': plan('1KB'),
+    'thousands.toml': plan('1KB').replace('1G', '250.000'),
+    'growth.toml': `${plan('1KB')}[growth]\noperations_per_year = 30`,
+    'tables.toml': '[[users]]\nname = "a"\n[redis]\nport = [{ a = 1 }]\n[store]\nhistory_ms = [{ a = 1 }]',
+    'backslashes.toml': '[persistence.mmap]\ndata_dir = "D:\\new\\table"',
+    'short.toml': '[backup]\nkeep = "30 seconds"',
+    'ordering.toml': `[orders]\nfile = '${folder}/orders.toml'`,
+    'orders.toml': Buffer.from('operators = ["Jos\xe9"]', 'latin1'),
     'deep.json': `${'{"a":'.repeat(2e4)}1${'}'.repeat(2e4)}`,
     'deep.toml': `${'a.'.repeat(2e4)}a = 1`,
     'arrays.toml': `a = ${'['.repeat(2e4)}${']'.repeat(2e4)}`,
     'legacy.toml': Buffer.from('[backup]\ntarget = "caf\xe9"', 'latin1'),
   }
   for (const [line, exit, message] of [
+    ['plan thousands.toml', 7, /may separate thousands/],
+    ['plan growth.toml', 7, /would be 3000%/],
+    ['config check --config tables.toml', 3, /users/],
+    ['config check --config backslashes.toml', 3, /control character.*single quotes/],
+    ['config check --config short.toml', 3, /at least 1h 0m/],
+    ['config check --config ordering.toml', 3, /a value is not UTF-8/],
     ['plan comma.toml', 7, /"1,5KB": has a comma/],
     ['plan good.toml --peak 2,5', 7, /"2,5": has a comma/],
     ['plan deep.json', 7, /nested more than 32/],
@@ -279,6 +288,11 @@ test('ambiguous, oversize and deeply nested plans and configurations are refused
     assert.equal(code, exit, text)
     assert.match(text, message)
   }
+})
+
+test('a plan may spell out its units', async () => {
+  const figures = async (size: string) => (await orbit('plan units.toml', { 'units.toml': plan(size) })).stdout
+  for (const size of ['2048 bytes', '2Ki']) assert.equal(await figures(size), await figures('2KiB'))
 })
 
 test('markup and control characters from plans and configurations are escaped', async () => {

@@ -4,8 +4,7 @@
  * the file.
  */
 
-import { type Source, uncompressed } from '@orbitkv/transfer'
-import { binaryKind } from '@orbitkv/transfer/basics'
+import { type Source, unpacked } from '@orbitkv/transfer'
 import { replayErrors } from './errors.ts'
 import { type Feed, type FeedEvent, other } from './feed.ts'
 
@@ -34,8 +33,8 @@ const typeAt = (bytes: Buffer, at: number): string => String.fromCharCode(bytes[
  * Opens an ITCH file as a feed. If `symbol` is given, only that stock's events are kept. Throws `replay.bad_file` if
  * the file is recognized as another format.
  */
-export async function itchFeed(raw: Source, symbol: string | undefined): Promise<Feed> {
-  const { source, head } = await uncompressed(raw)
+export async function itchFeed(source: Source, symbol: string | undefined): Promise<Feed> {
+  const { head, blocks } = await unpacked(source)
   const problem = otherFormat(head)
   if (problem !== undefined) throw replayErrors.bad_file({ file: source.name, problem })
   const { prefixBytes, lengthAt } = framingOf(head)
@@ -49,7 +48,7 @@ export async function itchFeed(raw: Source, symbol: string | undefined): Promise
     const fail = (problem: string): never => {
       throw replayErrors.bad_record({ place: `${source.name}, byte ${offset + at}`, problem })
     }
-    for await (const block of source.blocks(0)) {
+    for await (const block of blocks) {
       bytes = Buffer.concat([bytes.subarray(at), block])
       offset += at
       for (at = 0; at + prefixBytes < bytes.length; ) {
@@ -83,8 +82,8 @@ function otherFormat(head: Buffer): string | undefined {
   if (/^[\t\n\r -~]+$/.test(head.toString('latin1', 0, 64))) {
     return 'this is text, not binary ITCH 5.0; check --format (ITCH 3 and earlier are not supported)'
   }
-  const kind = binaryKind(head)
-  return kind && `this is ${kind.problem}, not ITCH 5.0; only gzip compression is supported`
+  const isPacked = /^(504b0304|28b52ffd|fd377a58|425a68)/.test(hex)
+  return isPacked ? 'this is an archive, not ITCH 5.0; only gzip compression is supported' : undefined
 }
 
 function framingOf(head: Buffer): Framing {

@@ -203,7 +203,7 @@ test('an invalid file is rejected with the location and cause', async (t) => {
     ['itch', '', /empty/],
     ['itch', Buffer.from('d4c3b2a102000400', 'hex'), /a packet capture/],
     ['itch', Buffer.from('00055400006270', 'hex'), /ITCH 4/],
-    ['itch', Buffer.from('28b52ffd00000000', 'hex'), /compressed with zstd/],
+    ['itch', Buffer.from('28b52ffd00000000', 'hex'), /an archive.*only gzip/],
     ['itch', Buffer.from('9999999999999999', 'hex'), /byte 0: this is not an ITCH/],
   ]
   for (const [format, contents, message] of cases) {

@@ -3,7 +3,7 @@
 import { basename, resolve } from 'node:path'
 import { openOrders } from '@orbitkv/orders'
 import { formatUnits, scaleMax } from '@orbitkv/records'
-import { decodedSource, fileSource, inputSource, type Source } from '@orbitkv/transfer'
+import { fileSource, inputSource, type Source } from '@orbitkv/transfer'
 import { cliErrors } from '../../../errors.ts'
 import { counted, table, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
@@ -18,26 +18,22 @@ import { csvFeed, lobsterFeed } from './text-feeds.ts'
 
 export async function replay(context: Context, file: string): Promise<number> {
   const raw = file === '-' ? inputSource(context.input) : await fileSource(file, resolve(context.folder, file))
-  try {
-    let bytesRead = 0
-    async function* blocks(offset: number): AsyncIterable<Uint8Array> {
-      for await (const block of raw.blocks(offset)) {
-        bytesRead += block.length
-        yield block
-      }
+  let bytesRead = 0
+  async function* blocks(): AsyncIterable<Uint8Array> {
+    for await (const block of raw.blocks()) {
+      bytesRead += block.length
+      yield block
     }
-    const feed = await openFeed(context, file, { name: raw.name, bytes: raw.bytes, blocks, close: () => raw.close() })
-    const { progress: surface, clock } = context
-    const progress = new Progress({ surface, clock, label: `replaying ${raw.name}`, unit: 'records', total: raw.bytes })
-    const replayer = new Replayer(feed)
-    const totals = await apply(context, feed, replayer, () =>
-      progress.update(replayer.counts.records, bytesRead),
-    ).finally(() => progress.finish())
-    await report(context, replayer, totals)
-    return exitCodes.ok.code
-  } finally {
-    await raw.close()
   }
+  const feed = await openFeed(context, file, { ...raw, blocks })
+  const { progress: surface, clock } = context
+  const progress = new Progress({ surface, clock, label: `replaying ${raw.name}`, unit: 'records', total: raw.bytes })
+  const replayer = new Replayer(feed)
+  const totals = await apply(context, feed, replayer, () =>
+    progress.update(replayer.counts.records, bytesRead),
+  ).finally(() => progress.finish())
+  await report(context, replayer, totals)
+  return exitCodes.ok.code
 }
 
 async function openFeed({ args }: Context, file: string, source: Source): Promise<Feed> {
@@ -51,15 +47,14 @@ async function openFeed({ args }: Context, file: string, source: Source): Promis
   // LOBSTER names its files TICKER_DATE_START_END_message_LEVELS.csv.
   const stem = name.split(format === 'lobster' ? /[._]/ : '.', 1)[0]!
   const instrument = given ?? (stem.replace(/[^!-~]|^[*-]$/g, '').slice(0, 32) || 'orders')
-  const text = await decodedSource(source, undefined)
-  if (format === 'lobster') return lobsterFeed(text, instrument)
+  if (format === 'lobster') return lobsterFeed(source, instrument)
   const scaleOf = (flag: string, absent: number): number => {
     const step = args.text(flag)
     if (step === undefined) return absent
     if (/^(1|0\.0*1)$/.test(step) && step.length - 2 <= scaleMax) return Math.max(0, step.length - 2)
     throw invalidFlag(flag, step, 'expected 1, 0.1, 0.01 and so on')
   }
-  return csvFeed(text, instrument, scaleOf('tick', 8), scaleOf('lot', 0))
+  return csvFeed(source, instrument, scaleOf('tick', 8), scaleOf('lot', 0))
 }
 
 function invalidFlag(name: string, given: string, fault: string): Error {

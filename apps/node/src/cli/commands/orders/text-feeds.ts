@@ -1,23 +1,12 @@
 /** Reads the two delimited formats: an order event CSV with a header, and LOBSTER message files without one. */
 
-import { KiB } from '@orbitkv/base'
 import type { Side } from '@orbitkv/orders'
 import { formatUnits, parseUnits, tooLarge, tooPrecise } from '@orbitkv/records'
-import {
-  CsvParser,
-  csvDialect,
-  findColumn,
-  isBlankRow,
-  isProblem,
-  type Source,
-  skipByteOrderMark,
-  Window,
-} from '@orbitkv/transfer'
+import { findColumn, isBlankRow, isProblem, openTable, type Source, textOf, Window } from '@orbitkv/transfer'
 import { shortText } from '../../../text.ts'
 import { replayErrors } from './errors.ts'
 import { type Feed, type FeedEvent, other } from './feed.ts'
 
-const sampleBytes = 64 * KiB
 const csvColumns = ['id', 'timestamp', 'price', 'volume', 'action', 'direction']
 const lobsterColumns = ['time', 'type', 'order id', 'size', 'price', 'direction']
 const csvSides = new Map<string, Side>(Object.entries({ bid: 'buy', buy: 'buy', ask: 'sell', sell: 'sell' } as const))
@@ -142,50 +131,32 @@ async function* readRows(
   hasHeader: boolean,
   onRow: (row: Row) => void,
 ): AsyncIterable<void> {
-  const blocks = source.blocks(0)[Symbol.asyncIterator]()
-  const window = new Window()
-  const fill = async (): Promise<void> => {
-    const { done, value } = await blocks.next()
-    if (done) window.final = true
-    else window.add(value)
-  }
-  while (window.end < sampleBytes && !window.final) await fill()
-  skipByteOrderMark(window)
-  const flags = { delimiter: undefined, headerLine: undefined }
-  const dialect = csvDialect(window.bytes.subarray(window.start), window.final, hasHeader ? columns : [], flags)
-  const parser = new CsvParser(dialect.delimiter, 1, dialect.newline)
-  const row = new Row(source.name, columns, dialect.delimiter)
-  let indexes: number[] | undefined
-  let width = 0
-  for (;;) {
+  const window = await Window.open((await textOf(source)).blocks)
+  const refuse = (problem: string): Error => replayErrors.bad_file({ file: source.name, problem })
+  if (window.sample.toString().trim() === '') throw refuse('it is empty')
+  const table = await openTable(window, hasHeader ? columns : [], hasHeader ? {} : { columns })
+  if ('problem' in table) throw refuse(`line ${table.line} ${table.problem}`)
+  const { header, parser, delimiter } = table
+  const indexes = columns.map((name) => findColumn(header, name))
+  const missing = columns.filter((_, index) => indexes[index]! < 0)
+  if (missing.length > 0) throw refuse(`it lacks the columns ${missing.join(', ')}; check --format`)
+  const row = new Row(source.name, columns, delimiter)
+  let width = hasHeader ? header.length : undefined
+  for (; ; await window.more()) {
     for (let parsed = parser.next(window); parsed !== undefined; parsed = parser.next(window)) {
       row.line = parsed.line
-      if (parsed.line < dialect.headerLine) continue
-      if (isProblem(parsed)) return row.fail(`the row ${parsed.problem}`)
+      if (isProblem(parsed)) return row.fail(`the row cannot be read: ${parsed.problem}`)
       const { record } = parsed
       if (isBlankRow(record)) continue
-      if (indexes === undefined) {
-        width = record.length
-        indexes = columns.map((name, index) => (hasHeader ? findColumn(record, name) : index))
-        const missing = columns.filter((_, index) => indexes![index]! < 0 || indexes![index]! >= width)
-        if (missing.length > 0) {
-          throw replayErrors.bad_file({
-            file: source.name,
-            problem: `it lacks the columns ${missing.join(', ')}; check --format`,
-          })
-        }
-        // Skip a header that was added to a LOBSTER file.
-        if (hasHeader || record.slice(0, columns.length).every((cell) => /[a-z]{2}/i.test(cell))) continue
-      }
-      if (indexes.some((index) => index >= record.length) || !isBlankRow(record.slice(width))) {
+      // Skip a title or a header that was added to a LOBSTER file.
+      if (width === undefined && record.every((cell) => !cell || /[a-z]{2}/i.test(cell))) continue
+      width ??= Math.max(record.length, columns.length)
+      if (indexes.some((index) => index >= record.length) || !isBlankRow(record.slice(width)))
         row.fail(`the row has ${record.length} fields instead of ${width}`)
-      }
       row.cells = indexes.map((index) => record[index]!.trim())
       onRow(row)
     }
-    if (window.final) break
+    if (window.final) return
     yield
-    await fill()
   }
-  if (indexes === undefined) throw replayErrors.bad_file({ file: source.name, problem: 'it is empty' })
 }

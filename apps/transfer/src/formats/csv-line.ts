@@ -1,0 +1,30 @@
+/** Writes CSV (RFC 4180) that is safe to open in a spreadsheet. */
+
+/** Formats one record as a line that ends with CRLF. */
+export function csvLine(fields: readonly string[]): string {
+  return `${fields.map(csvField).join(',')}\r\n`
+}
+
+/**
+ * Quotes a field if necessary. Fields with semicolons or tabs are quoted too, because spreadsheets may split on them.
+ */
+function csvField(field: string): string {
+  return /[",;\t\r\n]/.test(field) ? `"${field.replaceAll('"', '""')}"` : field
+}
+
+/** Whether a spreadsheet would evaluate the cell. Plain numbers are harmless. */
+export function isFormula(cell: string): boolean {
+  return /^\s*[=+\-@＝＋－＠]|^[\t\r]/.test(cell) && !/^-\d+(\.\d+)?$/.test(cell)
+}
+
+/**
+ * Prefixes a formula with an apostrophe, which makes a spreadsheet show it as text. A cell that already starts with an
+ * apostrophe gets another, so that `unescapeCell` can restore it.
+ */
+export function escapeCell(cell: string): string {
+  return isFormula(cell) || cell.startsWith("'") ? `'${cell}` : cell
+}
+
+export function unescapeCell(cell: string): string {
+  return cell.startsWith("'") ? cell.slice(1) : cell
+}
