@@ -1,10 +1,10 @@
 /** Opens a log engine: prepares and locks the directory, reads the manifest and runs recovery. */
 
-import type { Engine } from '@orbitkv/engine'
+import { type Engine, engineErrors } from '@orbitkv/engine'
 import {
   type EngineOptions,
   ensureCommitMark,
-  isNewerSorted,
+  findNewerFile,
   Log,
   lockPath,
   logDirectoryOf,
@@ -13,7 +13,6 @@ import {
   readCommitMark,
   runAtOnce,
   runInSlices,
-  setAside,
   shardDirectoryOf,
   syncStoreDirectories,
   WatermarkPublisher,
@@ -68,12 +67,10 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const shard = shardDirectoryOf(path)
     const leftovers = findLeftovers({ disk, log, storeId, directory: shard }, faults)
     if (faults.length === 0) {
+      const newer = findNewerFile(disk, leftovers, engine.appendedRevision)
+      if (newer !== undefined) throw engineErrors.corrupt({ ...newer })
       await syncStoreDirectories(disk, path)
-      const unused = [...leftovers, ...orphans]
-      // One newer file shows that no crash explains them. The others may then hold the rest of that newer state.
-      if (leftovers.some((file) => isNewerSorted(disk, file, engine.appendedRevision)))
-        await setAside(disk, path, unused)
-      else for (const file of unused) await disk.discard(file)
+      for (const file of [...leftovers, ...orphans]) await disk.discard(file)
       await keepCheckpoint(disk, shard, checkpointFile)
       await log.start(cut, unsynced, segmentIndexOf(index, memory))
       await log.finish()

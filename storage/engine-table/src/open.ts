@@ -16,6 +16,7 @@ import {
   lockSource,
   logDirectoryOf,
   logSettings,
+  newerFileFault,
   openManifest,
   prepareFolder,
   ReserveFile,
@@ -25,7 +26,6 @@ import {
   segmentHeaderBytes,
   segmentManifestPath,
   segmentNumberOf,
-  setAside,
   shardDirectoryOf,
   stageSegmentManifest,
   syncStoreDirectories,
@@ -63,8 +63,6 @@ type Recovery = Omit<TableEngineOptions, 'directory' | 'summaries'> &
     readonly inspect: boolean
     /** False for an inspection, and for a reader that has no permission to write. */
     readonly mayWrite: boolean
-    /** Present if files of the table were set aside. The log segments that do not continue the log then join them. */
-    readonly keepOrphans: ((files: readonly string[]) => Promise<void>) | undefined
   }
 
 /**
@@ -88,15 +86,13 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
     // Opening a table for writing discards files that its metadata does not list. Unless the log is complete, check it
     // read-only first.
     if (!mayWrite || base.position > 0) table = await openReadOnly(options.openTable, context, base.position)
+    if (table !== undefined) assertNoNewerFiles(disk, path, table)
     if (table !== undefined && !mayWrite && !inspect) table = unwrittenTable(table, context)
-    let keepOrphans: Recovery['keepOrphans']
     if (mayWrite) {
-      const doubtful = table === undefined ? [] : doubtfulFiles(disk, path, table)
       await table?.close()
       table = undefined
       for (const name of dataDirectoryNames) await makeDirectoryOffLoop(disk, `${path}/${name}`)
       await syncStoreDirectories(disk, path)
-      if (doubtful.length > 0) keepOrphans = await setAside(disk, path, doubtful)
     }
     table ??= await new ReserveFile(disk, logDirectoryOf(path), config.reserveBytes, config.reserveDirectory).spendOn(
       () => options.openTable(context),
@@ -115,7 +111,6 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
         ...recovery,
         inspect,
         mayWrite,
-        keepOrphans,
         log,
         ...(progress === undefined ? {} : { progress }),
       })
@@ -150,10 +145,11 @@ async function openReadOnly(openTable: OpenTable, context: TableContext, positio
   }
 }
 
-/** The table's unlisted files, if the log suggests that they belong to a later state of the store. */
-function doubtfulFiles(disk: Disk, path: string, table: Table): string[] {
+/** The table's unlisted files belong to a later state of the store if the log has a segment of such a state too. */
+function assertNoNewerFiles(disk: Disk, path: string, table: Table): void {
   const { position } = new StoredVersions(table).meta
-  return hasStraySegment(disk, logDirectoryOf(path), position) ? (table.unlistedFiles?.() ?? []) : []
+  const [file] = hasStraySegment(disk, logDirectoryOf(path), position) ? (table.unlistedFiles?.() ?? []) : []
+  if (file !== undefined) throw engineErrors.corrupt({ ...newerFileFault(file) })
 }
 
 /** The table must hold every batch that was removed from the log. */
@@ -227,8 +223,7 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
     if (engine.appendedPosition < meta.position) return restartLog(options)
     const stale = disk.list(log.directory).filter((name) => (segmentNumberOf(name) ?? logStart) < logStart)
     for (const name of stale) await disk.discard(`${log.directory}/${name}`)
-    if (options.keepOrphans !== undefined) await options.keepOrphans(orphans)
-    else for (const orphan of orphans) await disk.discard(orphan)
+    for (const orphan of orphans) await disk.discard(orphan)
     await log.start(cut, unsynced)
     await log.finish()
   } else if (engine.appendedPosition < meta.position) engine.recoverBase(meta)

@@ -5,6 +5,7 @@
 
 import { engineErrors, type Fault } from '@orbitkv/engine'
 import {
+  findNewerFile,
   hasStore,
   Log,
   lockPath,
@@ -210,9 +211,13 @@ export class ReaderState {
         faults.push({ file: file.path, offset: end, problem })
         gaps.push(unboundedGap(faults[0]!))
       }
-      // Report files that would make the next writer open read-only.
-      if (options.inspect && watermark === undefined)
-        findLeftovers({ ...options, log, directory: shardDirectoryOf(path) }, faults)
+      if (watermark === undefined) {
+        // An inspection reports the files that would make the next writer open read-only.
+        const shard = { ...options, log, directory: shardDirectoryOf(path) }
+        const leftovers = findLeftovers(shard, options.inspect ? faults : [])
+        const newer = faults.length === 0 ? findNewerFile(options.disk, leftovers, engine.appendedRevision) : undefined
+        if (newer !== undefined) throw engineErrors.corrupt({ ...newer })
+      }
       isLoaded = true
       return new ReaderState(options, log, loaded)
     } finally {

@@ -21,11 +21,13 @@ import {
   entriesOf,
   findLostEnd,
   findManifest,
+  findNewerFile,
   findSegmentManifest,
   Log,
   type Lost,
   lockSource,
   logDirectoryOf,
+  manifestOfNewerFiles,
   type RepairReport,
   rewrittenManifest,
   type Salvage,
@@ -72,20 +74,28 @@ export async function repairStore(
   const logDirectory = logDirectoryOf(path)
   const log = new Log({ disk, clock, directory: logDirectory, config, storeId, randomUint32: realRandomUint32 })
   try {
-    const { contents, faults } = findSegmentManifest({ disk, directory: shardDirectoryOf(path), logDirectory, storeId })
+    const files = { disk, directory: shardDirectoryOf(path), logDirectory, storeId }
+    const { contents, faults } = findSegmentManifest(files)
     log.contents = contents
     faults.unshift(...manifestFaults, ...known)
     const lost: Lost[] = []
     const survey: Salvage = { disk, storeId, lost, target: undefined }
     // The first pass only reads, so a healthy store is left alone.
-    const found = await salvage(survey, path, log, config)
+    let found = await salvage(survey, path, log, config)
     faults.push(...found.faults)
     const lostEnd = findLostEnd(log, { ...found, oldestRevision: contents.oldestRevision })
     if (faults.length === 0 && lostEnd !== undefined) {
       faults.push(lostEnd)
       lost.push({ file: lostEnd.file, offset: lostEnd.offset, bytes: 0 })
     }
-    const leftovers = findLeftovers({ disk, log, storeId, directory: shardDirectoryOf(path) }, faults)
+    let leftovers = findLeftovers({ ...files, log }, faults)
+    const newer = faults.length === 0 ? findNewerFile(disk, leftovers, found.revision) : undefined
+    if (newer !== undefined) {
+      faults.push(newer)
+      log.contents = manifestOfNewerFiles(files)
+      found = await salvage(survey, path, log, config)
+      leftovers = []
+    }
     const unused = faults.length === 0 ? [] : [...new Set([...leftovers, ...found.unused])]
     const { batchesKept, recordsKept } = found
     const report = { faults, lost, batchesKept, recordsKept, ...(unused.length > 0 && { unused }) }
@@ -94,7 +104,7 @@ export async function repairStore(
     await makeDurableDirectory(disk, shardDirectoryOf(options.target))
     const writing: Salvage = { disk, storeId, lost: [], target: options.target }
     const { sorted, base } = await salvage(writing, path, log, config)
-    const oldestRevision = Math.min(Math.max(contents.oldestRevision, base.revision), found.revision)
+    const oldestRevision = Math.min(Math.max(log.contents.oldestRevision, base.revision), found.revision)
     const next = { generation: contents.generation + 1, oldestRevision, logStart: 1, base, sorted }
     await stageSegmentManifest(disk, shardDirectoryOf(options.target), storeId, next)
     await commitSegmentManifest(disk, shardDirectoryOf(options.target))

@@ -11,7 +11,7 @@ import { type Disk, readOrZeros } from '@orbitkv/runtime'
 import { segmentFileName, segmentManifestPath, segmentNumberOf } from '../layout.ts'
 import { type LogBase, readSegmentManifest, type SegmentManifest, type SortedEntry } from '../segment-manifest.ts'
 import { segmentHeaderBytes, sortedFooterBytes } from '../segments/format.ts'
-import { findBatch, newBatchHead } from '../segments/scan.ts'
+import { type BatchHead, findBatch, newBatchHead } from '../segments/scan.ts'
 import { decodeHeader } from '../segments/segment.ts'
 import { readFooter } from '../segments/sorted-segment.ts'
 import { type Gap, unboundedGap } from './gaps.ts'
@@ -87,6 +87,15 @@ function maxRevisionOf(options: FindOptions, number: number): number {
   }
 }
 
+/** For a store under an old copy of itself: every sorted segment, and only the log that follows them all. */
+export function manifestOfNewerFiles(options: FindOptions): SegmentManifest {
+  const { disk, logDirectory } = options
+  const { revision } = manifestFromFiles(options).base
+  const numbers = disk.list(logDirectory).flatMap((name) => segmentNumberOf(name) ?? [])
+  const first = numbers.find((number) => (firstBatchOf(disk, logDirectory, number)?.revision ?? 0) >= revision)
+  return manifestFromFiles(options, first ?? Math.max(0, ...numbers) + 1)
+}
+
 function manifestFromFiles(options: FindOptions, logStartMin = 1): SegmentManifest {
   const { disk, logDirectory } = options
   const sorted = sortedNumbers(options)
@@ -139,15 +148,20 @@ export function findLogBase(disk: Disk, logDirectory: string, { logStart, base }
 
 /** Returns the position, revision and time that precede the first valid batch in segment `logStart`. */
 function baseOf(disk: Disk, logDirectory: string, logStart: number, revision: number): LogBase {
-  const path = `${logDirectory}/${segmentFileName(logStart)}`
-  if (!disk.exists(path)) return { position: 0, revision, time: 0 }
+  const head = firstBatchOf(disk, logDirectory, logStart)
+  return head ? { position: head.position - 1, revision, time: head.time } : { position: 0, revision, time: 0 }
+}
+
+function firstBatchOf(disk: Disk, logDirectory: string, number: number): BatchHead | undefined {
+  const path = `${logDirectory}/${segmentFileName(number)}`
+  if (!disk.exists(path)) return undefined
   const { bytes, size } = readWhole(disk, path)
   const header = decodeHeader(path, bytes, size)
   const head = newBatchHead()
   const found =
     !('problem' in header) &&
     findBatch(bytes, new Uint32Array(bytes.buffer), header.seed, segmentHeaderBytes, size, head)
-  return found ? { position: head.position - 1, revision, time: head.time } : { position: 0, revision, time: 0 }
+  return found ? head : undefined
 }
 
 /** Reads a whole file into an 8-byte-aligned buffer that is at least as large as a segment header. */

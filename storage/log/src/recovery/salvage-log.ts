@@ -14,9 +14,9 @@ import type { BatchHead } from '../segments/scan.ts'
 import { encodeHeader, type Segment } from '../segments/segment.ts'
 import { findSortedRecord, forEachSortedRecord } from '../segments/sorted-segment.ts'
 import { readWhole } from './find-segment-manifest.ts'
+import { positionAt } from './newer-files.ts'
 import { recoverLog } from './recovery.ts'
 import type { Lost, Salvage } from './repair-report.ts'
-import { positionAt } from './set-aside.ts'
 
 export interface LogSalvaged {
   readonly faults: Fault[]

@@ -1,45 +1,30 @@
 /**
- * Keeps the files that opening would remove as the leftovers of a crash, but that may hold newer data. A store has such
- * files if an old copy was copied over it, or if it has lost its segment manifest. Manual: docs/operating/damage.md
- *
- * Each opening fills at most one of three directories. The first two stay, and the third holds the latest files.
+ * Finds files that look like the leftovers of a crash, but hold newer data than the store. A store has such files if an old
+ * copy was copied over it, or if it has lost its segment manifest. It then refuses to open. Manual: docs/operating/damage.md
  */
 
-import { basename, dirname } from 'node:path'
-import { warnOnce } from '@orbitkv/base'
-import { type Disk, makeDurableDirectory, readOrZeros, withFile } from '@orbitkv/runtime'
+import { basename } from 'node:path'
+import type { Fault } from '@orbitkv/engine'
+import { type Disk, readOrZeros, withFile } from '@orbitkv/runtime'
 import { readDurableWatermark } from '../durable-watermark.ts'
 import { entriesOf, segmentFileName, segmentNumberOf } from '../layout.ts'
 import { batchHeader, batchHeaderBytes, batchMagic, segmentHeaderBytes, sortedFooterBytes } from '../segments/format.ts'
 import { decodeHeader } from '../segments/segment.ts'
 import { readFooter } from '../segments/sorted-segment.ts'
 
-const slots = [1, 2, 3]
+export function newerFileFault(file: string): Fault {
+  const problem = 'it is newer than the files that the store lists, as when an old copy has been copied over the store'
+  return { file, offset: 0, problem }
+}
 
-/** Moves files of the store at `path` into `set-aside/N`, and warns. Resolves to a function that adds further files. */
-export async function setAside(
-  disk: Disk,
-  path: string,
-  files: readonly string[],
-): Promise<(more: readonly string[]) => Promise<void>> {
-  const directories = slots.map((slot) => `${path}/set-aside/${slot}`)
-  const directory = directories.find((one) => entriesOf(disk, one).length === 0) ?? directories.at(-1)!
-  await makeDurableDirectory(disk, directory)
-  for (const name of entriesOf(disk, directory)) await disk.discard(`${directory}/${name}`)
-  const move = async (some: readonly string[]): Promise<void> => {
-    for (const file of some) await disk.replace(file, `${directory}/${basename(file)}`)
-    for (const changed of new Set([directory, ...some.map(dirname)])) await disk.syncDirectory(changed)
-  }
-  await move(files)
-  warnOnce(
-    'ORBIT_FILES_SET_ASIDE',
-    `${path} had files that may be newer than the store, as when an old copy is copied over it; they are now in ${directory}; if data is missing, restore a backup, and otherwise delete them`,
-  )
-  return move
+/** The fault of a store that ends at `revision`, if one of its unlisted files goes further. */
+export function findNewerFile(disk: Disk, unlisted: readonly string[], revision: number): Fault | undefined {
+  const file = unlisted.find((one) => isNewerSorted(disk, one, revision))
+  return file === undefined ? undefined : newerFileFault(file)
 }
 
 /** Whether a file is a complete sorted segment with a record after `revision`. Compaction only copies older ones. */
-export function isNewerSorted(disk: Disk, path: string, revision: number): boolean {
+function isNewerSorted(disk: Disk, path: string, revision: number): boolean {
   if (segmentNumberOf(basename(path), 'sorted') === undefined) return false
   return withFile(disk, path, (file) => {
     const start = new Uint8Array(segmentHeaderBytes)
