@@ -287,6 +287,46 @@ test('a directory is not treated as a copy just because its birth time was unkno
   await store.close()
 })
 
+for (const tier of ['warm', 'cold'] as const) {
+  test(`a volume snapshot deletes nothing from the original's ${tier} tier`, async (t) => {
+    const { data, warmDirectory, coldTarget } = directories(t)
+    const { clock, advance } = adjustableClock()
+    const reopen = () => openTiered(data, tier === 'warm' ? { warmDirectory } : { coldTarget }, { clock })
+    // A snapshot has the identity of its directory, so the test exchanges the contents of one.
+    const copy = (from: string, to: string): void => {
+      if (to === data) for (const name of readdirSync(data)) rmSync(join(data, name), { recursive: true })
+      cpSync(from, to, { recursive: true, verbatimSymlinks: true })
+    }
+    let store = await reopen()
+    await fill(store)
+    await tiersOf(store).move(tier)
+    await store.close()
+    copy(data, `${data}-snapshot`)
+    store = await reopen()
+    if (tier === 'cold') await tiersOf(store).claim()
+    await store.close()
+    copy(data, `${data}-original`)
+
+    copy(`${data}-snapshot`, data)
+    store = await reopen()
+    await tiersOf(store).move('hot')
+    await store.compact()
+    for (let pass = 0; pass < 2; pass++) {
+      await tiersOf(store).release(new Date(0))
+      advance(hour)
+    }
+    await assertWhole(store)
+    await store.close()
+
+    copy(`${data}-original`, data)
+    store = await reopen()
+    await assertWhole(store)
+    const { warmBytes, coldBytes } = await tiersOf(store).move()
+    assert.ok(warmBytes + coldBytes > 0)
+    await store.close()
+  })
+}
+
 test('invalid settings are reported, and leave the directory unlocked', async (t) => {
   const { data, coldTarget } = directories(t)
   await assert.rejects(openTiered(data, { enabled: true }), { code: 'config.invalid', message: /warmDirectory/ })

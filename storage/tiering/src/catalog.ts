@@ -49,9 +49,15 @@ export interface Replica {
 export interface Catalog {
   readonly format: number
   /** A random id. Unlike the store id, it differs between replicas. */
-  readonly owner: string
+  owner: string
   /** Identifies the directory that it was written in. */
   directoryId?: string
+  /**
+   * Each is raised here, and then recorded in the warm directory or the claim. A higher count there shows that this is a
+   * snapshot of a directory that has run since.
+   */
+  warmCount?: number
+  claimCount?: number
   /** Oldest first. Each sample's revision was published no later than its time. */
   samples: Cutoff[]
   /** The objects that this store owns. Each is recorded before its upload starts. */
@@ -111,8 +117,10 @@ export async function createRepairedCatalog(
 }
 
 /** A copy owns none of the original's warm files and objects, and so deletes none. */
-export function catalogOfCopy({ samples, objects, borrowed, coldPassTime }: Catalog, owner: string): Catalog {
-  return { ...newCatalog(owner), samples, borrowed: { ...borrowed, ...objects }, isCopy: true, coldPassTime }
+export function turnIntoCopy(catalog: Catalog, owner: string): void {
+  const { samples, objects, borrowed, coldPassTime } = catalog
+  const kept = { samples, borrowed: { ...borrowed, ...objects }, coldPassTime }
+  Object.assign(catalog, newCatalog(owner), kept, { isCopy: true })
 }
 
 /** All owned and borrowed objects. */

@@ -20,14 +20,14 @@ const firstRenewal = 999_999_999_999
 const renewalsPerSweep = 12
 const readAttemptsMax = 3
 
-export interface Claim extends Pick<Catalog, 'owner' | 'objects' | 'borrowed' | 'replica'> {
+export interface Claim extends Pick<Catalog, 'owner' | 'objects' | 'borrowed' | 'replica' | 'claimCount'> {
   /** When its store last renewed it. */
   readonly time: number
 }
 
 export async function writeClaim(storage: ColdStorage, claim: Omit<Claim, 'time'>, time: number): Promise<void> {
-  const { owner, replica, objects, borrowed } = claim
-  const body = encodeCheckedJson({ format: formatVersion, owner, time, replica, objects, borrowed })
+  const { owner, replica, objects, borrowed, claimCount } = claim
+  const body = encodeCheckedJson({ format: formatVersion, owner, time, replica, objects, borrowed, claimCount })
   const bucket = await storage.open()
   const [newest] = await renewalsOf(storage, owner, 1)
   // Object Lock accepts the replacement as a new version, which stores that know no renewals can read too.

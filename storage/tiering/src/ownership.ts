@@ -6,11 +6,12 @@
  * 2. A store becomes the owner by uploading an object, or by taking over the claim of a store that is gone. Its own claim
  *    lists the object before the other claim is deleted.
  * 3. A store is gone only if an operator or its cluster says so, and it has stopped renewing its claim.
+ * 4. A store whose count is behind that of its claim becomes a copy before it uploads or deletes an object.
  */
 
 import { assert, hasCode, Mutex, minute } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
-import type { Clock, Disk } from '@orbitkv/runtime'
+import type { Clock, Disk, RandomUint32 } from '@orbitkv/runtime'
 import {
   applyCopyMarks,
   type Catalog,
@@ -19,6 +20,8 @@ import {
   isNeeded,
   objectsOf,
   type Replica,
+  randomId,
+  turnIntoCopy,
   writeCatalog,
 } from './catalog.ts'
 import { type Claim, deleteClaim, readClaim, readOtherClaims, withdrawClaim, writeClaim } from './claims.ts'
@@ -44,6 +47,7 @@ export interface OwnershipOptions {
   readonly disk: Disk
   readonly path: string
   readonly clock: Clock
+  readonly randomUint32: RandomUint32
 }
 
 type Scan = () => Promise<ReadonlySet<string>>
@@ -54,6 +58,7 @@ export class Ownership {
   readonly #storage: ColdStorage
   readonly #options: OwnershipOptions
   readonly #renewals = new Mutex()
+  readonly #saves = new Mutex()
   #hasReadOwnClaim = false
   /** Whether the bucket is known to have had this store's claim or one of its objects. */
   #hasTrace = false
@@ -65,7 +70,11 @@ export class Ownership {
   }
 
   save(): Promise<void> {
-    return writeCatalog(this.#options.disk, this.#options.path, this.catalog)
+    return this.#saves.run(() => writeCatalog(this.#options.disk, this.#options.path, this.catalog))
+  }
+
+  becomeCopy(): void {
+    turnIntoCopy(this.catalog, randomId(this.#options.randomUint32))
   }
 
   async upload(id: string, body: Uint8Array): Promise<void> {
@@ -82,6 +91,7 @@ export class Ownership {
 
   /** Fails if the object store is unreachable, or is not the one that holds the store's values. */
   async checkBucket(scan: Scan): Promise<void> {
+    await this.#renewals.run(() => this.#readOwnClaim())
     const known = new Map(objectsOf(this.catalog))
     // A catalog entry may never have been uploaded, so a missing object proves nothing yet.
     if (await this.#storage.has(known.keys().next().value ?? 'probe')) return
@@ -113,6 +123,7 @@ export class Ownership {
       // A claim would protect nothing there, and would make a mistyped target look like the right one.
       if (isStranger) return
       const hasClaim = !isEmpty()
+      await this.#raiseCount()
       catalog.hasClaim = true
       await (hasClaim
         ? writeClaim(this.#storage, catalog, clock.now())
@@ -170,15 +181,26 @@ export class Ownership {
     catalog.isScanned = true
   }
 
-  /** The catalog may have been replaced by an older copy, which lacks the newest objects. */
+  /** The claim must be renewed even if the disk is full, but never with a count that the disk lacks. */
+  async #raiseCount(): Promise<void> {
+    const { catalog } = this
+    const { claimCount = 0 } = catalog
+    catalog.claimCount = claimCount + 1
+    await this.save().catch(() => {
+      catalog.claimCount = claimCount
+    })
+  }
+
+  /** A claim of an earlier release has no count, and may list objects that an old copy of the catalog lacks. */
   async #readOwnClaim(): Promise<void> {
-    if (this.#hasReadOwnClaim) return
     const { catalog } = this
     const claim = await readClaim(this.#storage, catalog.owner).catch((error: unknown) => {
       if (!hasCode(error, 'tier.bad_claim')) throw error
       this.#hasTrace = true
     })
     this.#hasTrace ||= claim !== undefined
+    if ((claim?.claimCount ?? 0) > (catalog.claimCount ?? 0)) return this.becomeCopy()
+    if (this.#hasReadOwnClaim) return
     for (const [id, object] of Object.entries(claim?.objects ?? {})) {
       catalog.objects[id] ??= { ...object, ...catalog.borrowed[id], bytes: object.bytes }
       delete catalog.borrowed[id]

@@ -4,7 +4,7 @@
  * Invariant: passes run one at a time, so an object is never considered for deletion while it is being written.
  */
 
-import { assert, hour, Mutex, messageOf, minute, OrbitError, second } from '@orbitkv/base'
+import { assert, hasCode, hour, Mutex, messageOf, minute, OrbitError, second } from '@orbitkv/base'
 import {
   type ColdPointer,
   type Cutoff,
@@ -18,6 +18,7 @@ import {
   type Tiering,
   unlessCorrupt,
 } from '@orbitkv/engine'
+import { entriesOf } from '@orbitkv/log/layout'
 import type { OpenObjectsOptions } from '@orbitkv/objects'
 import type { Timer } from '@orbitkv/runtime'
 import { keepAliveUntil, UpkeepJob } from '@orbitkv/runtime'
@@ -26,7 +27,6 @@ import {
   applyCopyMarks,
   type Catalog,
   type ColdObject,
-  catalogOfCopy,
   cutoffAt,
   isCopied,
   newCatalog,
@@ -45,7 +45,7 @@ import { Ownership, type Retention, renewMs } from './ownership.ts'
 import { hasRestoredObjects, restoredColdPath, uploadRestoredObjects } from './restored.ts'
 import { statusOf, type TierStatus } from './status.ts'
 import { type ColdKey, type ColdLoss, findColdLosses } from './verify.ts'
-import { WarmTier } from './warm.ts'
+import { isBehindWarm, WarmTier, writeWarmCount } from './warm.ts'
 
 /** Passes per age threshold. Data moves late by at most one interval between them. */
 const passesPerThreshold = 24
@@ -153,6 +153,8 @@ class StoreTiering implements Tiering, StoreTiers {
       await uploadRestoredObjects(path, this.#storage, this.#options)
     // Reads need no catalog. Passes and `verify` report its damage.
     this.#ownership = unlessCorrupt(() => this.#load())
+    // A failing warm disk must not keep the store closed. The next pass reports it.
+    if (this.#ownership !== undefined && !isReadOnly) await this.#usedWarmDirectory(this.#ownership).catch(() => {})
     this.status()
     if (config.enabled && !isReadOnly) this.#schedule(minute)
     if (config.coldTarget !== '' && !isReadOnly) this.#scheduleClaim(second)
@@ -196,7 +198,7 @@ class StoreTiering implements Tiering, StoreTiers {
     return this.#pass('move', async (ownership) => {
       const everything = { time: Number.POSITIVE_INFINITY, revision: this.#engine.publishedRevision }
       if (to === undefined) return this.#moveByAge(ownership, true, pause)
-      if (to === 'warm') return this.#moveToWarm(ownership.catalog, everything, pause)
+      if (to === 'warm') return this.#moveToWarm(ownership, everything, pause)
       if (to === 'cold') await this.#offload(ownership, everything, pause)
       else if (to === 'hot') {
         await this.#tiers.recall(this, pause)
@@ -280,8 +282,33 @@ class StoreTiering implements Tiering, StoreTiers {
     const { disk, path, directoryId } = this.#options
     const catalog = readCatalog(disk, path)
     if (catalog === undefined) return undefined
-    const own = isCopied(catalog, directoryId) ? catalogOfCopy(catalog, this.#randomId()) : catalog
-    return new Ownership(own, this.#storage, this.#options)
+    const ownership = new Ownership(catalog, this.#storage, this.#options)
+    if (isCopied(catalog, directoryId)) ownership.becomeCopy()
+    catalog.directoryId = directoryId
+    return ownership
+  }
+
+  /** The store's directory in the warm tier, with its count raised. A snapshot that is behind gets a new one. */
+  async #ownWarmDirectory(ownership: Ownership): Promise<string> {
+    const { disk, config } = this.#options
+    const { catalog } = ownership
+    if (isBehindWarm(disk, `${config.warmDirectory}/${catalog.owner}`, catalog)) ownership.becomeCopy()
+    const directory = `${config.warmDirectory}/${catalog.owner}`
+    catalog.warmCount = (catalog.warmCount ?? 0) + 1
+    await ownership.save()
+    await writeWarmCount(disk, directory, catalog.warmCount).catch((error: unknown) => {
+      // A sweep is what frees a full disk.
+      if (!hasCode(error, 'disk.full')) throw error
+    })
+    return directory
+  }
+
+  /** Like `#ownWarmDirectory`, if the store has files there. */
+  async #usedWarmDirectory(ownership: Ownership): Promise<string | undefined> {
+    const { disk, config } = this.#options
+    const isUsed =
+      config.warmDirectory !== '' && entriesOf(disk, `${config.warmDirectory}/${ownership.catalog.owner}`).length > 0
+    return isUsed ? this.#ownWarmDirectory(ownership) : undefined
   }
 
   #recordReplica(catalog: Catalog): void {
@@ -347,7 +374,7 @@ class StoreTiering implements Tiering, StoreTiers {
   }
 
   #pass(work: Work, run: (ownership: Ownership) => Promise<void>): Promise<TierStatus> {
-    const { disk, path, clock, config } = this.#options
+    const { disk, path, clock } = this.#options
     const pass = async (): Promise<TierStatus> => {
       this.#assertWritable()
       this.#ownership ??= this.#load() ?? new Ownership(newCatalog(this.#randomId()), this.#storage, this.#options)
@@ -358,7 +385,8 @@ class StoreTiering implements Tiering, StoreTiers {
       applyCopyMarks(disk, path, catalog)
       await this.#ownership.save()
       await run(this.#ownership)
-      if (config.warmDirectory !== '') await this.#warm.sweep(`${config.warmDirectory}/${catalog.owner}`)
+      const warmDirectory = await this.#usedWarmDirectory(this.#ownership)
+      if (warmDirectory !== undefined) await this.#warm.sweep(warmDirectory)
       if (catalog.isScanned) this.#failures.delete('claim')
       return this.status()
     }
@@ -400,11 +428,11 @@ class StoreTiering implements Tiering, StoreTiers {
     } finally {
       // The warm tier does not depend on the object store.
       if (config.warmDirectory !== '')
-        await this.#moveToWarm(catalog, cutoffAt(catalog, now - config.warmAfterMs), pause)
+        await this.#moveToWarm(ownership, cutoffAt(catalog, now - config.warmAfterMs), pause)
     }
   }
 
-  async #moveToWarm({ owner }: Catalog, cutoff: Cutoff, pause: Pause): Promise<void> {
+  async #moveToWarm(ownership: Ownership, cutoff: Cutoff, pause: Pause): Promise<void> {
     const { disk } = this.#options
     const { warmDirectory } = this.#options.config
     if (warmDirectory === '') {
@@ -413,7 +441,9 @@ class StoreTiering implements Tiering, StoreTiers {
     this.#stopping.signal.throwIfAborted()
     for (let round = 0; round < warmRoundsMax; round++) {
       const files = await this.#tiers.filesUpTo(cutoff, pause)
-      for (const { path } of files) await this.#warm.moveOut(path, `${warmDirectory}/${owner}`, pause)
+      if (files.length === 0) return
+      const directory = await this.#ownWarmDirectory(ownership)
+      for (const { path } of files) await this.#warm.moveOut(path, directory, pause)
       if (files.every(({ path }) => disk.exists(path))) return
     }
   }

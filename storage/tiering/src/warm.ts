@@ -7,14 +7,37 @@
 
 import { basename, dirname, resolve } from 'node:path'
 import { assert, hasCode } from '@orbitkv/base'
-import { type EngineTiers, engineErrors, type Pause } from '@orbitkv/engine'
+import { type EngineTiers, engineErrors, type Pause, readCheckedJson, writeCheckedJson } from '@orbitkv/engine'
 import { dataDirectoryNames } from '@orbitkv/log/layout'
-import { type Disk, makeDurableDirectory, readOrZerosAsync, upkeepPieceBytes, WriteBack } from '@orbitkv/runtime'
-import { isCopied, readCatalog } from './catalog.ts'
+import {
+  commitFile,
+  type Disk,
+  makeDurableDirectory,
+  readOrZerosAsync,
+  stagedPathOf,
+  upkeepPieceBytes,
+  WriteBack,
+} from '@orbitkv/runtime'
+import { type Catalog, isCopied, readCatalog } from './catalog.ts'
 import { tierErrors } from './errors.ts'
 
 /** The temporary name of a link or recalled file, before it is renamed into place. */
 const stagedName = 'tiers.staged'
+/** The file in a warm directory that has its owner's `warmCount`. */
+const countName = 'count'
+
+/** Whether a later state of this catalog's store has used the warm directory. */
+export function isBehindWarm(disk: Disk, directory: string, { warmCount = 0 }: Catalog): boolean {
+  const file = `${directory}/${countName}`
+  const found = disk.exists(file) ? (readCheckedJson(disk, file) as { count: number } | undefined) : undefined
+  return (found?.count ?? 0) > warmCount
+}
+
+export async function writeWarmCount(disk: Disk, directory: string, count: number): Promise<void> {
+  await makeDurableDirectory(disk, directory)
+  await writeCheckedJson(disk, stagedPathOf(`${directory}/${countName}`), { count })
+  await commitFile(disk, `${directory}/${countName}`)
+}
 
 export function storeFiles(disk: Disk, path: string): string[] {
   const directories = dataDirectoryNames.map((name) => `${path}/${name}`).filter((directory) => disk.exists(directory))
@@ -41,7 +64,9 @@ export function ownWarmDirectories(disk: Disk, path: string, directoryId: string
     const targets = storeFiles(disk, path).flatMap((file) => disk.readLink?.(file) ?? [])
     const directories = new Set(targets.map(dirname))
     if (warmDirectory !== '') directories.add(resolve(warmDirectory, catalog.owner))
-    return [...directories].filter((directory) => basename(directory) === catalog.owner)
+    return [...directories].filter(
+      (directory) => basename(directory) === catalog.owner && !isBehindWarm(disk, directory, catalog),
+    )
   } catch (error) {
     if (hasCode(error, 'engine.corrupt')) return []
     throw error
@@ -65,7 +90,6 @@ export class WarmTier {
     assert(disk.link !== undefined, 'the disk was checked for links')
     if (disk.readLink?.(file) !== undefined) return
     const target = resolve(directory, basename(file))
-    await makeDurableDirectory(disk, directory)
     if (!(await this.#copy(file, target, pause))) return
     await disk.syncDirectory(directory)
     const staged = await this.#freshStagedPath()
@@ -87,6 +111,7 @@ export class WarmTier {
     // Compare file names only, since the same directory may be configured under another path.
     const linked = storeFiles(disk, this.#path).filter((file) => disk.readLink?.(file) !== undefined)
     const kept = new Set(linked.map((file) => basename(file)))
+    if (kept.size > 0) kept.add(countName)
     const unused = disk.list(directory).filter((name) => !kept.has(name))
     if (unused.length === 0) return
     for (const name of dataDirectoryNames) {
