@@ -4,12 +4,14 @@ import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import { test } from 'node:test'
 import { hour } from '@orbitkv/base'
+import { keyspaceTable } from '@orbitkv/engine'
 import { schemas } from '@orbitkv/node'
 import { realClock } from '@orbitkv/runtime'
 import { Redis } from 'ioredis'
 import { type OpenOptions, open, repairStore, type Store } from 'orbitkv'
 import { temporaryFolder } from '../support/files.ts'
 import { orbitJson, orbitOk, startServer } from '../support/orbit.ts'
+import { eventually } from '../support/wait.ts'
 
 const backends = ['mmap', 'lsm_tree', 'btree', 'rocksdb'] as const
 const fastClock = { ...realClock, now: () => realClock.now() + 2 * hour }
@@ -45,6 +47,46 @@ for (const backend of backends) {
       assert.deepEqual([store.stats().clockSkewMs, (await store.verify()).faults], [0, []])
     })
     if (backend === 'mmap') assert.equal((await reset()).aheadMs, 0)
+  })
+}
+
+for (const isInterrupted of [false, true]) {
+  test(`after ${isInterrupted ? 'an interrupted' : 'a'} reset-time, each key has the time to live that it was given`, async (t) => {
+    const path = `${temporaryFolder(t).path}/data`
+    const serve = async (use: (redis: Redis) => Promise<void>): Promise<void> => {
+      const server = await startServer(['--data', path])
+      const redis = new Redis(server.url, { retryStrategy: null })
+      await use(redis)
+        .finally(() => redis.disconnect())
+        .finally(() => server.stop())
+    }
+    const isNear = (ms: number, wanted: number): void => assert.ok(ms <= wanted && ms > wanted - 120_000, `${ms}`)
+    const date = Date.now() + hour
+    await withStore(path, {}, (store) => store.put('before', 'value', { ttl: 10_000 * hour }))
+    await withStore(path, { clock: fastClock }, (store) => store.put('early', 'value'))
+    await withStore(path, {}, (store) =>
+      Promise.all(Array.from({ length: 1200 }, (_, i) => store.put(`session:${i}`, 'Ada', { ttl: hour }))),
+    )
+    await serve(async (redis) => {
+      await redis.set('login', 'Ada', 'PXAT', date)
+      assert.deepEqual([await redis.get('login'), await redis.pexpiretime('login')], ['Ada', date])
+      await redis.select(3)
+      await redis.multi().hset('cart', 'tea', 1).pexpireat('cart', date).exec()
+      isNear(await redis.pttl('cart'), hour)
+    })
+    if (isInterrupted) await withStore(path, {}, async ({ owner }) => assert.equal(owner.resetTime(), false))
+    else await orbitOk(['reset-time', '--data', path])
+    await serve(async (redis) => {
+      await eventually(async () => (await redis.pttl('login')) <= hour && (await redis.pttl('session:999')) <= hour)
+      for (const key of ['login', 'session:0', 'session:999']) isNear(await redis.pttl(key), hour)
+      isNear(await redis.pttl('before'), 10_000 * hour)
+      await redis.select(3)
+      await eventually(async () => (await redis.pttl('cart')) <= hour)
+      assert.deepEqual([await redis.persist('cart'), await redis.hget('cart', 'tea')], [1, '1'])
+    })
+    // PERSIST finds the collection's marker only if that has moved too.
+    const markers = keyspaceTable.redis.otherMarkers.first + 2
+    assert.equal(await withStore(path, {}, async ({ owner }) => owner.count(markers)), 0)
   })
 }
 

@@ -7,6 +7,7 @@
 
 import { encodeText } from '@orbitkv/bytes'
 import { type Change, copyValue, type Engine, putChange, unlessCorrupt } from '@orbitkv/engine'
+import type { History } from './history.ts'
 import { historyKeyspace } from './keyspaces.ts'
 import type { SteadyClock } from './steady-clock.ts'
 
@@ -27,6 +28,8 @@ export class ClockSkew {
    */
   readonly #isOn: boolean
   #recordedMs = 0
+  /** The last revision from before the time ran ahead, if the history still had it when the skew was first recorded. */
+  revisionBefore: number | undefined
 
   /** Advances the clock by the store's downtime: the time that passed while it was closed. */
   constructor(engine: Engine, clock: SteadyClock) {
@@ -37,6 +40,7 @@ export class ClockSkew {
     if (record === undefined) return
     const view = new DataView(copyValue(record).buffer)
     this.#recordedMs = view.getFloat64(8)
+    if (view.byteLength > 16) this.revisionBefore = view.getFloat64(16)
     const lastKnown = clock.notBefore(Math.max(view.getFloat64(0), engine.appendedTime))
     const downtimeMs = this.#recordedMs - clock.skewMs
     if (clock.skewMs >= skewMsMin && downtimeMs <= downtimeMsMax) clock.notBefore(lastKnown + downtimeMs)
@@ -51,13 +55,16 @@ export class ClockSkew {
    * Records the store's time and the skew through `append`. Does nothing if both the current and the recorded skew are
    * negligible.
    */
-  save(append: (change: Change) => void): void {
+  save(append: (change: Change) => void, history: History): void {
     const now = this.#clock.now()
     const { skewMs } = this.#clock
     if (!this.#isOn || Math.max(skewMs, this.#recordedMs) < skewMsMin) return
-    const view = new DataView(new ArrayBuffer(16))
+    if (this.#recordedMs < skewMsMin) this.revisionBefore = history.revisionByClock(now - skewMs)
+    const view = new DataView(new ArrayBuffer(skewMs < skewMsMin ? 16 : 24))
     view.setFloat64(0, now)
     view.setFloat64(8, skewMs)
+    if (skewMs < skewMsMin) this.revisionBefore = undefined
+    else view.setFloat64(16, this.revisionBefore ?? 0)
     append(putChange(historyKeyspace, key, new Uint8Array(view.buffer)))
     this.#recordedMs = skewMs
   }

@@ -154,6 +154,11 @@ export class ExpiryIndex {
     return { changes, expired }
   }
 
+  /** The entries that follow an entry's key, or the first ones. */
+  entriesAfter(cursor: Uint8Array | undefined, limit: number): ExpiryEntry[] {
+    return this.#scan(cursor === undefined ? timeKey(0) : keyAfter(cursor), Number.MAX_SAFE_INTEGER, limit).entries
+  }
+
   /** Call it if damage keeps the first due key from being deleted. The key stays invisible. */
   skipFirst(now: number): void {
     const isFirstDamage = this.#resumeKey === undefined

@@ -5,7 +5,7 @@
  * snapshot, or a watch that is reading the log, pins its revision, which keeps it beyond those limits.
  */
 
-import type { OrbitError } from '@orbitkv/base'
+import { type OrbitError, unlessCode } from '@orbitkv/base'
 import {
   type Batch,
   type Change,
@@ -192,6 +192,11 @@ export class History {
       throw engineErrors.compacted({ what: 'the state at', asked: time, oldest: this.#engine.timeAt(oldestRevision) })
     }
     return this.#newestWhere((revision) => this.#engine.timeAt(revision) <= time)
+  }
+
+  /** While the store's time is ahead: the last revision whose time the wall clock has reached, or 0 if it is not retained. */
+  revisionByClock(wallTime: number): number {
+    return unlessCode('engine.compacted', () => this.revisionAt(wallTime)) ?? 0
   }
 
   /** The record that persists a `compactTo`. */

@@ -57,6 +57,10 @@ export class StoreOwner implements ShardOwner {
     return this.#now
   }
 
+  get leadMs(): number {
+    return this.#writes.clock.leadMs
+  }
+
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at?: At): RecordView | undefined {
     if (Loads.mayGather && this.#engine.gatherMiss?.(keyspace, key, start, end) === true) return undefined
     const state = this.#stateOf(at)

@@ -7,9 +7,13 @@
 
 import type { Clock, Timer, TimerOptions } from '@orbitkv/runtime'
 
+const leadStepMs = 1000
+
 export class SteadyClock implements Clock {
   /** How far this clock was ahead of the wall clock at the last reading. */
   skewMs = 0
+  /** See `Owner.leadMs`. */
+  leadMs = 0
   readonly base: Clock
   #newest = 0
   /** The offset that converts the monotonic clock to the store's time. Set only while the wall clock is behind. */
@@ -30,10 +34,12 @@ export class SteadyClock implements Clock {
       this.#offsetMs = undefined
       this.#newest = wall
       this.skewMs = 0
+      this.leadMs = 0
       return wall
     }
     const now = this.#advanceMonotonically(time)
     this.skewMs = now - wall
+    if (Math.abs(this.skewMs - this.leadMs) >= leadStepMs) this.leadMs = this.skewMs
     return now
   }
 

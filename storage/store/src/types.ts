@@ -363,6 +363,11 @@ export interface Owner {
   beginTurn(): void
   /** The time of the last `beginTurn`, in Unix milliseconds. It never decreases. */
   now(): number
+  /**
+   * How far `now` is ahead of the clock, after a clock that was wrong. Add it to a deadline that a client gives as a date. It is
+   * 0 below a second, and changes only by a second or more, so that a deadline reads back as it was given.
+   */
+  readonly leadMs?: number
   /** The record for `key[start, end)`, valid until the next call, or undefined if the key is missing or expired. */
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number): RecordView | undefined
   /** Hints that these keys will be read or written next. See `Engine.prefetch`. */
@@ -457,8 +462,8 @@ export interface ShardOwner extends Owner, CommittedReads, Loader {
   /** The error with which the store last refused a write for lack of memory, space or another resource. */
   readonly lastRefusal?: OrbitError | undefined
   /**
-   * Resets the store's time to the wall clock and drops all history. Expired keys must be deleted first, a limited
-   * number per call: if it returns false, some remain and it must be called again.
+   * Resets the store's time to the wall clock and drops all history. It deletes the expired keys first, and afterwards
+   * moves the deadlines that were set while the time was ahead. It must be called again until it returns true.
    */
   resetTime(): boolean
   /** Continues a store that is no replica at `revision`, which must be above its own, and drops all history. */

@@ -26,6 +26,7 @@ import type { CommitGate } from './commit-gate.ts'
 import type { Committer, Done } from './committer.ts'
 import type { Compactor } from './compactor.ts'
 import type { StoreConfig } from './config.ts'
+import { DeadlineShift } from './deadline-shift.ts'
 import { storeErrors } from './errors.ts'
 import { type Expired, Expirer } from './expirer.ts'
 import { ExpiryIndex } from './expiry-index.ts'
@@ -96,6 +97,7 @@ export class WritePath {
   readonly #options: WritePathOptions
   readonly #expiries: ExpiryIndex
   readonly #skew: ClockSkew
+  readonly #shift: DeadlineShift
   #hasCollections: boolean
   #settleTimer: Timer | undefined
   /** Set when the current batch is closed, so that the next write takes a new revision. */
@@ -115,6 +117,7 @@ export class WritePath {
     this.#hasCollections = this.#findCollections()
     this.#skew = new ClockSkew(this.engine, this.clock)
     this.#expiries = new ExpiryIndex(this.engine)
+    this.#shift = new DeadlineShift(this, this.#expiries, (changes, isLast) => this.#appendShifted(changes, isLast))
     this.keyspaces = new Keyspaces(this)
     this.leases = new StoreLeases(this)
     this.transactions = new Transactions(this, options.unsoundTransactions)
@@ -132,6 +135,7 @@ export class WritePath {
     this.keyspaces.reload()
     this.leases.start()
     this.expirer.start()
+    this.#shift.resume()
   }
 
   /** Stops the background writers: lease timers, expiry and eviction. */
@@ -151,7 +155,7 @@ export class WritePath {
 
   #saveSkew(): void {
     try {
-      this.#skew.save((change) => this.appendHousekeeping([change]))
+      this.#skew.save((change) => this.appendHousekeeping([change]), this.history)
     } catch (error) {
       // A full or read-only store cannot record the skew. Keys may then expire late, but never early.
       if (!(error instanceof OrbitError)) throw error
@@ -321,19 +325,33 @@ export class WritePath {
     const { engine, committer, history } = this.#options
     this.assertWritable()
     if (committer.failure !== undefined) throw committer.failure
+    if (this.#shift.isUnderWay) return this.#shift.step()
     Loads.forbidRestart()
     // Delete expired keys first. Otherwise they would reappear when the time goes back.
     const now = this.now()
     if (this.#expire(expiriesPerResetStep) === 'done' && (this.#expiries.next() ?? Infinity) <= now) return false
     const revision = engine.appendedRevision + 1
-    const changes = [history.compactChange(revision)]
+    const shift = this.#shift.begin(
+      this.#skew.revisionBefore ?? history.revisionByClock(this.clock.base.now()),
+      revision,
+    )
+    const changes = [history.compactChange(revision), ...shift]
     this.clock.reset()
     engine.append({ changes, revision, time: this.clock.now(), resetsTime: true })
     this.#appended(changes, true)
     this.uncommitted.holdReads()
     this.#saveSkew()
     this.settleInBackground(() => history.reload())
-    return true
+    return shift.length === 0
+  }
+
+  /** Appends a step of `DeadlineShift`. A key keeps its value, so no index changes. */
+  #appendShifted(changes: readonly Change[], isLast: boolean): void {
+    const now = this.now()
+    if (isLast) this.appendHousekeeping(changes)
+    else this.#appendBatch(this.#expiries.complete(changes, now), now, 'alone')
+    this.expirer.scheduleBy(now, 0)
+    this.settleInBackground()
   }
 
   /** See `ShardOwner.startHistory`. */

@@ -2,6 +2,7 @@
 
 import { nodeOf } from '@orbitkv/replication'
 import { routingErrors } from '@orbitkv/routing'
+import { loadAndRun } from '@orbitkv/shard'
 import type { ClusterClient } from '../client.ts'
 import { timeAheadMs } from '../condition.ts'
 import { clusterErrors } from '../errors.ts'
@@ -30,7 +31,7 @@ export function serveTimeReset(workers: Workers, { host, report }: NodeOptions, 
     if (shard.ownership?.freeze !== undefined) throw refuse('it is being split')
     const aheadMs = timeAheadMs(shard, clock)
     if (aheadMs === 0) return 0
-    while (!shard.store.owner.resetTime()) {
+    while (!(await loadAndRun(shard, () => shard.store.owner.resetTime()))) {
       await shard.commit()
       shard.signal.throwIfAborted()
     }

@@ -19,6 +19,10 @@ export class OwnerWrapper implements Owner {
     return this.base.now()
   }
 
+  get leadMs(): number {
+    return this.base.leadMs ?? 0
+  }
+
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number): RecordView | undefined {
     return this.base.get(keyspace, key, start, end)
   }

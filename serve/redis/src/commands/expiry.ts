@@ -1,7 +1,7 @@
 /** Commands that set and read the expiry of keys. */
 
 import { type Call, type CommandSpec, lookUp } from '../core/command.ts'
-import { clampTime, integerAt, invalidExpireTime, type TimeUnit } from '../core/read-arguments.ts'
+import { clampTime, dateOf, deadlineOf, integerAt, invalidExpireTime, type TimeUnit } from '../core/read-arguments.ts'
 import { deleteKey, rewriteWithExpiry } from '../core/writes.ts'
 import { CommandError } from '../protocol/command-error.ts'
 
@@ -113,7 +113,7 @@ function expire(call: Call, unit: TimeUnit, isRelative: boolean): void {
   const wanted = readConditions(call)
   const value = BigInt(integerAt(call, 2))
   const ms = unit === 'seconds' ? value * 1000n : value
-  const at = isRelative ? ms + BigInt(call.owner.now()) : ms
+  const at = deadlineOf(call, ms, isRelative)
   // As in Redis, reject times that overflow 64-bit milliseconds. A time in the past is valid and deletes the key.
   const isTooSmall = unit === 'seconds' && value < timeMsMin / 1000n
   if (ms > timeMsMax || isTooSmall || at > timeMsMax) throw invalidExpireTime(call)
@@ -164,7 +164,7 @@ function replyTime(call: Call, unit: TimeUnit, isRelative: boolean): void {
     call.reply.integer(record === undefined ? -2 : -1)
     return
   }
-  const ms = isRelative ? Math.max(0, record.expiresAt - call.owner.now()) : record.expiresAt
+  const ms = isRelative ? Math.max(0, record.expiresAt - call.owner.now()) : dateOf(call, record.expiresAt)
   call.reply.integer(unit === 'milliseconds' ? ms : Math.floor((ms + 500) / 1000))
 }
 

@@ -57,11 +57,23 @@ export function expiryOptionAt(call: Call, index: number): Omit<ExpiryOption, 'i
   return expiryOptions[call.arguments.text(index).toUpperCase()]
 }
 
+/** The store's time at which a time to live ends, or at which the clock reaches a date. */
+export function deadlineOf({ owner }: Call, ms: bigint, isRelative: boolean): bigint {
+  if (isRelative) return ms + BigInt(owner.now())
+  const at = ms + BigInt(owner.leadMs ?? 0)
+  return at > timeMsMax && ms <= timeMsMax ? timeMsMax : at
+}
+
+/** The date that `deadlineOf` turns into this deadline. */
+export function dateOf({ owner }: Call, expiresAt: number): number {
+  return expiresAt - (owner.leadMs ?? 0)
+}
+
 /** Converts the time argument of SET or GETEX, which must be positive, to Unix milliseconds. */
 export function expiresAt(call: Call, { index, unit, isRelative }: ExpiryOption): number {
   const value = BigInt(integerAt(call, index))
   const ms = unit === 'seconds' ? value * 1000n : value
-  const at = isRelative ? ms + BigInt(call.owner.now()) : ms
+  const at = deadlineOf(call, ms, isRelative)
   if (value <= 0n || ms > timeMsMax || at > timeMsMax) throw invalidExpireTime(call)
   return clampTime(at)
 }

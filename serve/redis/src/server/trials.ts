@@ -16,6 +16,7 @@ import { unknownSize } from '../collections/header.ts'
 import { redisKeyspace, storageIndexOfKeys, stringTag } from '../collections/keyspaces.ts'
 import { PendingChanges } from '../collections/pending.ts'
 import type { Call } from '../core/command.ts'
+import { dateOf } from '../core/read-arguments.ts'
 import { hasChanged, runAtomically } from '../core/transaction.ts'
 import type { Notification } from '../notifications/notifications.ts'
 import { elementsOf, isError, isNull, wordOf } from '../protocol/reply-reader.ts'
@@ -126,7 +127,7 @@ export class Trials {
       if (others.length > 0) this.runner.tryWrites(call, work)
       const expiries = others.flatMap(({ place, key }) => {
         const expiresAt = recordOf(call.databases, place.database, key)?.expiresAt
-        return expiresAt ? { ...place, words: ['pexpireat', key, `${expiresAt}`] } : []
+        return expiresAt ? { ...place, words: ['pexpireat', key, `${dateOf(call, expiresAt)}`] } : []
       })
       return { ...work, nowMs, expiring, expiries }
     })
@@ -212,16 +213,16 @@ function sizeOf(record: RecordView): number {
 }
 
 /** The commands that set the expiry of each written collection to what the trial has left. */
-function collectionExpiries({ databases }: Call, pieces: readonly Piece[], tried: readonly TriedPiece[]): Piece[] {
+function collectionExpiries(call: Call, pieces: readonly Piece[], tried: readonly TriedPiece[]): Piece[] {
   const expiries = new Map<string, Piece>()
   for (const [i, { database, protocol }] of pieces.entries()) {
     for (const key of tried[i].written ?? []) {
-      const { expiresAt = 0, tag } = recordOf(databases, database, key) ?? {}
+      const { expiresAt = 0, tag } = recordOf(call.databases, database, key) ?? {}
       if (expiresAt === 0 || tag === stringTag) continue
       expiries.set(String.fromCharCode(database) + key, {
         database,
         protocol,
-        words: ['pexpireat', key, `${expiresAt}`],
+        words: ['pexpireat', key, `${dateOf(call, expiresAt)}`],
       })
     }
   }

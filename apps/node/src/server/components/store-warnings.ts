@@ -7,7 +7,7 @@ import { StoreWarnings } from '../store-warnings.ts'
 
 const timeAhead: Warning = {
   kind: 'time-ahead',
-  text: "the store's time is ahead of the clock, so absolute deadlines pass early; check the clock, stop the server and run orbit reset-time",
+  text: "the store's time is ahead of the clock, so the times that it records are wrong; check the clock, stop the server and run orbit reset-time",
 }
 
 export function start(worker: WorkerContext): Component {

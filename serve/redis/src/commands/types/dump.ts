@@ -28,7 +28,7 @@ import { keepValue } from '../../collections/memory-guard.ts'
 import { putScore, scoreOf } from '../../collections/sorted-set.ts'
 import { fillStream, streamParts } from '../../collections/stream-dump.ts'
 import { type Call, lookUp } from '../../core/command.ts'
-import { clampTime, integerAt } from '../../core/read-arguments.ts'
+import { clampTime, deadlineOf, integerAt } from '../../core/read-arguments.ts'
 import { CommandError, syntaxError } from '../../protocol/command-error.ts'
 import { putField } from './hashes.ts'
 import { addMember } from './sets.ts'
@@ -119,7 +119,7 @@ export function restore(call: Call): void {
   const ttl = BigInt(integerAt(call, 2))
   if (ttl < 0n) throw new CommandError('ERR Invalid TTL value, must be >= 0')
   const { tag, parts } = decode(args.copy(3))
-  const at = isAbsolute ? ttl : ttl + BigInt(call.owner.now())
+  const at = deadlineOf(call, ttl, !isAbsolute)
   const expiresAt = ttl === 0n ? 0 : clampTime(at)
   const key = args.copy(1)
   reply.ok()

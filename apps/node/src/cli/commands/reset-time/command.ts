@@ -8,8 +8,8 @@ export const resetTimeCommand: Command = {
   name: 'reset-time',
   summary: "set a store's time back to the clock",
   description: [
-    "A store's time never goes back by itself, so one write under a clock that was ahead makes later absolute deadlines pass early. Correct the clock, stop the store's server or program, and run this command.",
-    'It deletes the keys that have expired, and drops the history. A time to live that was set before lasts longer by the difference. For a cluster, use `orbit cluster reset-time`.',
+    "A store's time never goes back by itself, so one write under a clock that was ahead leaves it ahead of the clock. Correct the clock, stop the store's server or program, and run this command.",
+    'It deletes the keys that have expired, and drops the history. A key that was written while the time was ahead keeps the time to live that it has left, and gets a new revision. For a cluster, use `orbit cluster reset-time`.',
   ],
   operands: [],
   flags: [dataFlag, ...commonFlags],
