@@ -69,14 +69,16 @@ test('an old copy of a sharded directory writes nothing until it is adopted, and
   assert.deepEqual(values, ['new', 'old', 'old', 'old'])
 })
 
-test('a conversion warns of lost compression, and backup jobs go on', async (t) => {
+test('a conversion keeps the compression where it can, and backup jobs go on', async (t) => {
   const { data, run } = setUp(t)
   const store = await open(data, { compression: 'zstd' })
-  await store.put('key', 'value')
+  await Promise.all(Array.from({ length: 2000 }, (_, i) => store.put(`key:${i}`, 'value '.repeat(100))))
   await store.close()
   const { store: id } = JSON.parse((await run('backup --data data --to backups --json')).stdout)
   assert.match((await run('convert --data data --to lsm_tree')).stderr, /does not use the store's zstd/)
-  assert.match((await run('convert --data data --to mmap --keep-id')).stderr, /run orbit compact --compression zstd/)
+  assert.doesNotMatch((await run('convert --data data --to mmap --keep-id')).stderr, /zstd/)
+  const sizes = fs.globSync(`${data}/shard-000/*.sorted`).map((file) => fs.statSync(file).size)
+  assert.ok(sizes.length === 1 && sizes[0] < 300_000, `${sizes}`)
   for (const action of ['now', 'verify', 'prune --keep 30d']) await run(`backup ${action} --data data --to backups`)
   assert.match((await run(`backup verify --to backups --store ${id}`)).stdout, /2 backups/)
 })

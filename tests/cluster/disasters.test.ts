@@ -5,6 +5,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { connect } from '@orbitkv/client'
+import { Redis } from 'ioredis'
 import { root } from '../support/files.ts'
 import { orbit, preferThisProcess } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
@@ -50,16 +51,29 @@ test('the page on disasters', { skip: missingEtcd }, async (t) => {
       await run('cluster recover', { fails: true }),
       /shard 0 from the copy on n1, at revision \d+.*\n {2}lost: /,
     )
-    await run('cluster recover --accept-data-loss')
+    // The other nodes may have archived the lost write before they stopped.
+    const first = await cluster.command('recover', '--accept-data-loss')
+    if (first.code !== 0) {
+      assert.match(first.stderr, /--from-copy/)
+      await run('cluster recover --accept-data-loss --from-copy 0')
+    }
     assert.deepEqual(await read(), [true, true])
-    assert.ok((await client.put('b', 'new')) > lostRevision)
-    await assert.rejects(client.put('b', 'stale', { ifRevision: lostRevision }))
+    await assert.rejects(client.put('b', 'unsafe', { timeout: 1000 }), { code: 'routing.too_few_copies' })
+    const redis = new Redis(blanks.URL, { retryStrategy: null })
+    t.after(() => redis.disconnect())
+    for (const write of [() => redis.set('b', 'unsafe'), () => redis.mset('a', 'unsafe', 'b', 'unsafe')])
+      await assert.rejects(write, /NOREPLICAS|too few replicas/)
+    assert.deepEqual(await redis.mget(keys), ['kept', 'kept'])
+    redis.disconnect()
+    assert.ok((await client.put('b', 'new', { ack: 'one' })) > lostRevision)
+    await assert.rejects(client.put('b', 'stale', { ifRevision: lostRevision, ack: 'one' }), { code: 'store.conflict' })
   })
 
   await t.test('the recovery is finished', async () => {
     await Promise.all([n2.start(), (await cluster.addNode({ env })).start()])
     await eventually(() => run('cluster remove NODE'))
     await run('cluster status --wait 5m')
+    await client.put('b', 'safe', { ack: 'all' })
     await run('cluster status')
     await run('cluster verify')
     await run('backup --full --url URL')
@@ -86,6 +100,16 @@ test('the page on disasters', { skip: missingEtcd }, async (t) => {
     assert.match(await run('cluster recover --accept-data-loss --restore 0', { fails: true }), /^0 +restored +n1$/m)
     assert.match(await run('cluster recover --accept-data-loss --empty 1'), /^1 +emptied +n1$/m)
     assert.deepEqual(await read(), [true, false])
+    await run('cluster rebalance --replicas 1')
+    await client.put('a', 'on one copy')
+  })
+
+  await t.test('a node does not create an empty cluster beside the backups', async () => {
+    await n1.wipe()
+    const [etcd] = cluster.etcd.members
+    await etcd.wipe()
+    await etcd.start()
+    assert.match((await orbit(['serve'], { env: n1.env })).stderr, /cli\.store_elsewhere/)
   })
 
   await t.test('no command of the page is left out', () => {

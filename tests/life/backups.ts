@@ -6,16 +6,22 @@ import { Violation } from './model.ts'
 import { command } from './operator.ts'
 import { backupSettings, type Site } from './site.ts'
 
-export async function backUp(life: Life): Promise<void> {
+export async function backUp(life: Life, wanted?: 'full' | 'incremental'): Promise<void> {
   const { primary: site, clock, random } = life
-  const kind = random.pick(['full', 'incremental'] as const)
+  const kind = wanted ?? random.pick(['full', 'incremental'] as const)
   const run = async (): Promise<void> => {
     const lastAt = clock.now()
     const request = { id: String(random.uint32()), kind }
     await site.anyNode().request((router) => backUpAll(router, site.serviceShards, request))
     site.backups = { firstAt: site.backups?.firstAt ?? clock.now(), lastAt }
   }
-  await command(life, site, kind === 'full' ? 'backup --full' : 'backup', run)
+  const adopt = async (): Promise<'again'> => {
+    if (site.backups !== undefined) throw new Violation('wrong backup', `${site.name} has lost its target`)
+    await command(life, site, 'backup adopt', () => site.backupTarget(clock).ownership.transfer(site.id))
+    life.count('adoptions')
+    return 'again'
+  }
+  await command(life, site, kind === 'full' ? 'backup --full' : 'backup', run, [[/orbit backup adopt/, adopt]])
 }
 
 /** The bucket loses nothing, so a backup that has just been made must verify, unless a split has added a shard since. */

@@ -16,6 +16,8 @@ export class Bucket {
   refused: RegExp | undefined
   /** Listings leave out the keys that match, as those of some services do while an object is new. */
   unlisted: RegExp | undefined
+  /** Whether the clusters claim it, as servers do. The other lives keep every cluster's backups in it, side by side. */
+  hasOwner = false
   requestCount = 0
   readonly objects = new Map<string, Uint8Array>()
   readonly #random: Random
@@ -54,6 +56,7 @@ export class Bucket {
       async *list(prefix, options) {
         const keys = await request(prefix, () => [...objects.keys()].filter((key) => isListed(key, prefix)))
         const entryOf = (key: string): string => key.slice(0, key.indexOf('/', prefix.length) + 1) || key
+        for (const key of keys) if (objects.has(key)) options?.sizes?.set(key, read(key).length)
         yield* new Set((options?.shallow ? keys.map(entryOf) : keys).sort())
       },
       sweep: async () => 0,

@@ -28,7 +28,7 @@ export async function watchArchives(life: Life): Promise<never> {
     const state = [site.name, site.recoveredAt, life.victims.length, ...leaders.map((machine) => machine?.name)].join()
     // A shard that starts empty needs a first backup, like a new cluster.
     const hasBase = site.backups !== undefined && site.backups.lastAt > site.emptiedAt
-    const areLed = leaders.every((machine) => machine !== undefined && machine !== site.withoutTarget)
+    const areLed = leaders.every((machine) => ![undefined, site.withoutTarget, site.withWrongKey].includes(machine))
     if (!hasBase || !areLed || life.hasFault || life.bucket.refused || state !== before) calmSince = clock.now()
     const delayMs = site.slowShards.length > 0 ? slowArchiveDelayMs : archiveDelayMs
     const isCalm = clock.now() - calmSince > delayMs

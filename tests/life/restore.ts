@@ -43,6 +43,21 @@ export async function restoreAgain(life: Life, source: Site, lostAt: number): Pr
   life.clients.model.restore(restorableUpTo(life, source), lostAt)
 }
 
+/** Restores the newest state while the primary goes on. Resolves to false if that fails, as when a pruning overtakes it. */
+export async function restoreBeside(life: Life, site: Site): Promise<boolean> {
+  const request = { source: life.primary, moment: undefined, outcome: outcomeOf([], []) }
+  const results = await Promise.allSettled(
+    site.cluster.machines.map((machine) => runRestore(life, site, machine, request).then(() => site.switchOn(machine))),
+  )
+  const failure = results.find((result) => result.status === 'rejected')
+  if (failure === undefined) return true
+  if (!(failure.reason instanceof OrbitError)) throw failure.reason
+  life.tell(`    ${failure.reason.message}`)
+  life.count('rehearsals that failed')
+  for (const machine of site.cluster.machines) site.switchOff(machine)
+  return false
+}
+
 async function giveUp(life: Life): Promise<void> {
   life.scrapStandby()
   for (const machine of life.primary.machines) life.primary.switchOff(machine)
@@ -173,7 +188,7 @@ async function restoreAndServe(life: Life, site: Site, machine: Machine, request
       `  ${machine.name}$ orbit restore --cluster${moment === undefined ? '' : ` --at ${JSON.stringify(moment)}`}`,
     )
     try {
-      const { shards } = await runRestore(site, machine, request)
+      const { shards } = await runRestore(life, site, machine, request)
       for (const { shard, revision } of shards) outcome.revisions.set(shard, revision)
       for (const { shard, revision } of shards)
         life.tell(`    ${machine.name} restored shard ${shard} at revision ${revision}`)
@@ -190,6 +205,7 @@ async function restoreAndServe(life: Life, site: Site, machine: Machine, request
 }
 
 function runRestore(
+  life: Life,
   site: Site,
   machine: Machine,
   { source, moment, outcome }: Request,
@@ -201,7 +217,7 @@ function runRestore(
     return new ClusterRestore({
       ...parts,
       repository: site.backupTarget(clock),
-      setId: source.id,
+      setId: life.bucket.hasOwner ? undefined : source.id,
       moment,
       path: dataPath,
       coordinator,

@@ -1,9 +1,10 @@
 /**
  * Runs the life test, and prints the story of the first seed that fails.
  *
- *   npm run test:life -- [--first 1] [--seeds 2000] [--story | --trace] [--keep-going] [--steps A,B] [--break FIX]
+ *   npm run test:life -- [--first 1] [--seeds 2000] [--story | --trace] [--keep-going] [--steps A,B] [--break FIX] [--owner]
  *
  * --story prints every story, and --trace adds the logs of the nodes. With --keep-going a failure prints only one line.
+ * With --owner the backup target has an owner, and the steps of intruders.ts are drawn too.
  */
 
 import assert from 'node:assert/strict'
@@ -21,6 +22,7 @@ const { values } = parseArgs({
     'keep-going': { type: 'boolean' },
     steps: { type: 'string' },
     break: { type: 'string' },
+    owner: { type: 'boolean' },
   },
 })
 if (values.break !== undefined) {
@@ -28,7 +30,8 @@ if (values.break !== undefined) {
   assert.ok(values.break in fixes, `--break must be one of ${Object.keys(fixes).join(', ')}`)
   prepareGuards(fixes)(values.break)
 }
-const { simulateLife } = await import('./simulate.ts')
+const { simulateLife, simulateOwnedLife } = await import('./simulate.ts')
+const simulate = values.owner ? simulateOwnedLife : simulateLife
 
 // Faults raise many errors, whose stacks are a good part of the run time.
 if (!values.trace) Error.stackTraceLimit = 0
@@ -37,7 +40,7 @@ const last = first + Number(values.seeds) - 1
 const totals: Record<string, number> = {}
 let failures = 0
 for (let seed = first; seed <= last; seed++) {
-  const { failure, story, trace, counts } = await simulateLife(seed, values.steps?.split(','))
+  const { failure, story, trace, counts } = await simulate(seed, values.steps?.split(','))
   if (values.trace) console.log(trace.join('\n'))
   else if (values.story || (failure !== undefined && !values['keep-going'])) console.log(story.join('\n'))
   if (failure !== undefined) {

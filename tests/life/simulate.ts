@@ -7,10 +7,11 @@ import { day, Random } from '@orbitkv/base'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import { SimulatedCluster } from '@orbitkv/simulation'
 import type { Drill } from './drills.ts'
+import { intrusions } from './intruders.ts'
 import { Life } from './life.ts'
 import { watchArchives } from './oracle.ts'
 import { settle } from './settle.ts'
-import { closingSteps, steps } from './steps.ts'
+import { closingSteps, steps as plainSteps } from './steps.ts'
 import { constantWorkloads, optionalWorkloads } from './workloads/index.ts'
 import type { Workload } from './workloads/workload.ts'
 
@@ -25,7 +26,20 @@ export interface Outcome {
 }
 
 /** With a `script`, the operator takes those steps instead of random ones, and every workload runs. A `drill` follows them. */
-export async function simulateLife(seed: number, script?: readonly string[], drill?: Drill): Promise<Outcome> {
+export function simulateLife(seed: number, script?: readonly string[], drill?: Drill): Promise<Outcome> {
+  return simulate(seed, false, script, drill)
+}
+
+/** A life whose target has an owner, and meets intruders. Its restores name no store. */
+export function simulateOwnedLife(seed: number, script?: readonly string[]): Promise<Outcome> {
+  return simulate(seed, true, script)
+}
+
+/** An owner deletes the backups of its predecessors, so the same backup cannot be restored twice. */
+const { 'restore twice': _, ...ownedSteps } = { ...plainSteps, ...intrusions }
+
+async function simulate(seed: number, hasOwner: boolean, script?: readonly string[], drill?: Drill): Promise<Outcome> {
+  const steps = hasOwner ? ownedSteps : plainSteps
   seedRealRandomness(seed)
   const world = new SimulatedCluster({ seed, services: [], nodes: 0 })
   // Order ids after a restore follow the time since 2024, when the simulated clock starts.
@@ -39,6 +53,7 @@ export async function simulateLife(seed: number, script?: readonly string[], dri
     workloads.push(await create(world))
   }
   const life = new Life(world, workloads, drill)
+  life.bucket.hasOwner = hasOwner
   // Each life draws on a subset, so that some lives repeat a few steps often.
   const names = Object.keys(steps).filter(
     (name) => name === 'back up' || (!closingSteps.includes(name) && !random.chance(3)),

@@ -109,6 +109,8 @@ export class Site {
   slowShards: readonly number[] = []
   /** The machine whose node starts without a backup target. */
   withoutTarget: Machine | undefined
+  /** The machine whose node starts with a key that the target does not have. */
+  withWrongKey: Machine | undefined
   readonly openStore: OpenStore
   /** The id of the cluster, once a node has joined it. */
   id = ''
@@ -184,10 +186,15 @@ export class Site {
     })
   }
 
-  backupTarget(clock: Clock): BackupTarget {
+  backupTarget(clock: Clock, key?: Uint8Array): BackupTarget {
     const { bucket, world } = this.#options
     const randomUint32 = (): number => world.streams.ids.uint32()
-    return new BackupTarget('s3://backups', bucket.connect(clock), { disk: new SimulatedDisk(), clock, randomUint32 })
+    return new BackupTarget('s3://backups', bucket.connect(clock), {
+      disk: new SimulatedDisk(),
+      clock,
+      randomUint32,
+      ...(key && { key }),
+    })
   }
 
   restoreMachine(
@@ -239,7 +246,10 @@ export class Site {
   }
 
   #extend({ process, host, node }: RunningWorker, options: NodeOptions): Extension {
-    const target = this.backupTarget(process)
+    const key = options.nodeId === this.withWrongKey?.name ? new Uint8Array(32) : undefined
+    const target = this.backupTarget(process, key)
+    const { keep, fullEvery } = backupSettings
+    const claim = () => target.ownership.claim(node.id, { keep, fullEvery })
     const { random } = this.#options.world
     const archiveEvery = backupSettings.archiveEvery * random.pick([0.6, 1])
     const bytesPerSecond = random.pick([0, 0, 32 * KiB])
@@ -260,6 +270,7 @@ export class Site {
         },
         disk: process.disk,
         logger: { log: tell, tell },
+        ...(this.#options.bucket.hasOwner && { claim }),
         member: async (storeId) => ({
           set: node.id,
           shard: shard.id,

@@ -1,4 +1,4 @@
-/** Servers for the tests of object stores: MinIO, and a scripted HTTP server. Both listen on loopback only. */
+/** Servers for the tests of object stores: MinIO, Azurite and a scripted HTTP server. All listen on loopback only. */
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
@@ -10,6 +10,7 @@ import { join } from 'node:path'
 import { CreateBucketCommand, S3Client } from '@aws-sdk/client-s3'
 import { openObjects } from '@orbitkv/objects'
 import { type Clock, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import { azuriteScript } from '../../tools/azurite.mjs'
 import { condaProgram } from '../../tools/conda.mjs'
 import { freePort } from '../support/ports.ts'
 import { TestProcess } from '../support/process.ts'
@@ -69,6 +70,22 @@ export async function startS3({ kms = true } = {}): Promise<S3Server> {
       rmSync(folder, { recursive: true, force: true })
     },
   }
+}
+
+export const noAzurite = azuriteScript() === undefined && 'Azurite is not installed (npm run test:system installs it)'
+export const azureKey = Buffer.from('orbit-test').toString('base64')
+
+/** Azurite with one container, `data`. It becomes the account of this process. */
+export async function startAzurite(): Promise<{ connectionString: string; close(): Promise<unknown> }> {
+  const flags = ['--inMemoryPersistence', '--disableTelemetry', '--skipApiVersionCheck', '--silent']
+  const command = [process.execPath, azuriteScript()!, '--blobHost', '127.0.0.1', '--blobPort', '0', ...flags]
+  const server = new TestProcess(command, { env: { AZURITE_ACCOUNTS: `orbit:${azureKey}` } })
+  const endpoint = `${(await server.says(/listens on (\S+)\s/))[1]}/orbit`
+  const connectionString = `DefaultEndpointsProtocol=http;AccountName=orbit;AccountKey=${azureKey};BlobEndpoint=${endpoint};`
+  process.env.AZURE_STORAGE_CONNECTION_STRING = connectionString
+  const { ContainerClient } = await import('@azure/storage-blob')
+  await new ContainerClient(connectionString, 'data').create()
+  return { connectionString, close: async () => server.kill() }
 }
 
 export interface OpenOptions {

@@ -68,6 +68,18 @@ export function objectStoreSuite(name: string, open: () => Promise<ObjectStore>,
     assert.deepEqual(await list('a/'), ['a/b/', 'a/e'])
   })
 
+  test(`${name}: a listing tells the sizes`, { skip }, async () => {
+    const objects = await open()
+    for (const [key, bytes] of [
+      ['a/b', 3],
+      ['a/c/d', 5000],
+    ] as const)
+      await objects.put(key, new Uint8Array(bytes))
+    const sizes = new Map<string, number>()
+    for await (const _ of objects.list('a/', { sizes }));
+    assert.deepEqual(Object.fromEntries(sizes), { 'a/b': 3, 'a/c/d': 5000 })
+  })
+
   test(`${name}: non-portable keys are rejected`, { skip }, async () => {
     const objects = await open()
     for (const key of ['', '/a', 'a/', 'a//b', '../a', 'a/../b', 'ä', 'a b', '.hidden', 'k'.repeat(513)]) {

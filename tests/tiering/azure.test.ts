@@ -7,30 +7,20 @@ import { collect } from '@orbitkv/http/suite'
 import { openAzureObjects } from '@orbitkv/objects'
 import { realClock } from '@orbitkv/runtime'
 import { restore, tiersOf } from 'orbitkv'
-import { azuriteScript } from '../../tools/azurite.mjs'
+import { azureKey as key, noAzurite as skip, startAzurite } from '../objects/servers.ts'
 import { objectStoreSuite } from '../objects/suite.ts'
-import { TestProcess } from '../support/process.ts'
 import { roundTrip } from './round-trip.ts'
 import { assertWhole, backends, directories, fill, openTiered } from './stores.ts'
 
-const script = azuriteScript()
-const skip = script === undefined && 'Azurite is not installed (npm run test:system installs it)'
-const key = Buffer.from('orbit-test').toString('base64')
 let connectionString = ''
-let azurite: TestProcess | undefined
+let azurite: Awaited<ReturnType<typeof startAzurite>> | undefined
 
 before(async () => {
-  if (script === undefined) return
-  const flags = ['--inMemoryPersistence', '--disableTelemetry', '--skipApiVersionCheck', '--silent']
-  azurite = new TestProcess([process.execPath, script, '--blobHost', '127.0.0.1', '--blobPort', '0', ...flags], {
-    env: { AZURITE_ACCOUNTS: `orbit:${key}` },
-  })
-  const endpoint = `${(await azurite.says(/listens on (\S+)\s/))[1]}/orbit`
-  connectionString = `DefaultEndpointsProtocol=http;AccountName=orbit;AccountKey=${key};BlobEndpoint=${endpoint};`
-  process.env.AZURE_STORAGE_CONNECTION_STRING = connectionString
-  await new ContainerClient(connectionString, 'data').create()
+  if (skip) return
+  azurite = await startAzurite()
+  connectionString = azurite.connectionString
 })
-after(() => azurite?.kill())
+after(() => azurite?.close())
 
 let opened = 0
 const open = (target: string, text = connectionString) =>

@@ -66,6 +66,8 @@ for (const [row, [kind, locate]] of Object.entries(files).entries()) {
           await tiersOf(store).move('cold')
           await tiersOf(store).move('warm')
           await store.backup(backups)
+          // Release 0.10.0 wrote this mark beside the other.
+          writeFileSync(join(data, 'tiers.kept'), readFileSync(join(data, 'tiers.copied')))
           if (round === 0) older = { file: locate(places), bytes: readFileSync(locate(places)) }
         }
         await store.close()

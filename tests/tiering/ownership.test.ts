@@ -88,26 +88,29 @@ test('a release takes nothing from an unrelated store in the same bucket', async
   await reopened.close()
 })
 
-for (const isManual of [false, true]) {
-  test(`retention ${isManual ? 'keeps the objects of a manual' : 'frees the objects of an expired'} backup`, async (t) => {
+for (const isOld of [false, true]) {
+  test(`retention ${isOld ? 'keeps the objects of a manual backup by release 0.10.0' : 'frees the objects of a backup'}`, async (t) => {
     const { root, data, clock, advance, original, count, passes } = await setUp(t)
     const tiers = tiersOf(original)
     const copiedAt = clock.now()
-    if (isManual) await original.backup(join(root, 'backups'))
-    else await (await original.holdFiles()).release()
+    await original.backup(join(root, 'backups'))
+    if (isOld) cpSync(join(data, 'tiers.copied'), join(data, keepMarkName))
     await empty(original)
     tiers.retain({ before: copiedAt })
     await passes(() => tiers.move())
     assert.notEqual(count(), 0)
     tiers.retain({ before: clock.now() })
     await passes(() => tiers.move())
-    assert.equal(count() > 0, isManual)
+    assert.equal(count() > 0, isOld)
     await requestRelease(realDisk(), data, clock.now())
     await eventually(() => {
       advance(5 * minute)
       return count() === 0
     })
     await original.close()
+    await restore(join(root, 'backups'), join(root, 'restored'))
+    const restored = await openTiered(join(root, 'restored'), undefined)
+    await assertWhole(restored).finally(() => restored.close())
   })
 }
 

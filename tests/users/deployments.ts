@@ -120,9 +120,10 @@ export function threeNodes(t: TestContext): Deployment {
         await eventually(async () => assert.deepEqual(await asAdmin(ports, 'ACL', 'LIST'), users) ?? true)
       await cluster.close()
       cluster = standby
-      await eventually(() => orbitOk(['region', 'promote'], { env: standby.nodes[0].env }))
+      const { stdout } = await eventually(() => orbitOk(['region', 'promote'], { env: standby.nodes[0].env }))
       await cluster.untilHealthy()
       open()
+      return /may have been lost/.test(stdout) && !/saw no loss/.test(stdout) ? 'may lose writes' : 'loses nothing'
     },
   }
   return {

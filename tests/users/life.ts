@@ -21,8 +21,11 @@ export interface Deployment {
   readonly endpoints: readonly Endpoints[]
   start(): Promise<void>
   stop(): Promise<void>
-  /** Events that must not change whose password gets in. Some run `meanwhile` while a node is down. */
-  readonly events: Readonly<Record<string, (meanwhile: () => Promise<void>) => Promise<void>>>
+  /**
+   * Events that must not change whose password gets in. Some run `meanwhile` while a node is down. A promotion resolves to
+   * what it has said of lost writes.
+   */
+  readonly events: Readonly<Record<string, (meanwhile: () => Promise<void>) => Promise<unknown>>>
   /** Stops every node, calls `edit`, and starts them again. */
   restart(edit: () => void): Promise<void>
 }
@@ -33,7 +36,7 @@ interface Entry {
   readonly password: string
 }
 
-/** Something that a login gave. It lasts until its user ends or gets another password, and an HTTP token until a restore. */
+/** Something that a login gave. It lasts until its user ends or gets another password, and an HTTP token until writes may be lost. */
 interface Pass {
   readonly name: string
   readonly kind: string
@@ -65,7 +68,7 @@ class Life {
   readonly #random: Random
   readonly #users = new Map<string, Entry>()
   readonly #passwords = new Map(names.map((name) => [name, [`${name}-0`]]))
-  #passes: Pass[] = []
+  readonly #passes: Pass[] = []
   #connections: { name: string; client: RawClient; isEnded: boolean }[] = []
 
   constructor(deployment: Deployment, random: Random) {
@@ -93,11 +96,10 @@ class Life {
     if (kind === 'event') {
       const event = chosen ?? random.pick(Object.keys(events))
       this.story.push(event)
-      await events[event](() => this.#command(name))
+      const outcome = await events[event](() => this.#command(name))
       const tokens = this.#passes.filter(({ kind, isValid }) => kind === 'a token' && isValid)
-      if (event === 'restore') for (const token of tokens) token.isValid = false
-      // A promotion ends the tokens of each shard for which it cannot rule out a lost write.
-      if (event === 'promotion') this.#passes = this.#passes.filter((pass) => !tokens.includes(pass))
+      if (event === 'promotion') this.story.push(`(${outcome})`)
+      if (event === 'restore' || outcome === 'may lose writes') for (const token of tokens) token.isValid = false
     }
     return name
   }

@@ -198,6 +198,7 @@ export class EmbeddedStore extends EngineStore implements Store {
         disk,
         clock,
         kind,
+        marksStore: true,
         claim: (storeId) => new Ownership(repository, clock).claim(storeId),
         settings: readSettingsRecord(disk, this.#location)?.options,
         bytesPerSecond,

@@ -89,7 +89,12 @@ async function convertAt(disk: Disk, path: string, options: ConvertOptions): Pro
   if (keepId !== true) throw storeErrors.bad_argument({ name: 'keepId', expected: 'true', found: String(keepId) })
   const to = checkBackend(String(settings.backend))
   if (to === 'memory') throw convertErrors.not_durable({ path })
-  const values = fitDefaults(openConfig.parse({ ...settings }), settings, 1)
+  const { compression } = readSettingsRecord(disk, path)?.options ?? {}
+  const values = fitDefaults(
+    openConfig.parse({ ...(compression === 'zstd' && { compression }), ...settings }),
+    settings,
+    1,
+  )
   await finishConversion(disk, path, tiering?.warmDirectory)
   const from = backendIn(disk, path)
   const replica = from !== undefined && readCommitMark(disk, logDirectoryOf(path)) !== undefined
@@ -202,7 +207,13 @@ export async function build(
   const base = { position: source.publishedPosition, revision: source.publishedRevision, time: source.publishedTime }
   const options = { ...rest, base, clock: realClock, randomUint32: realRandomUint32 }
   const openTable = await tableOf(values)
-  if (openTable === undefined) return importLogStore(path, { ...options, segmentBytes: values.segmentBytes })
+  if (openTable === undefined) {
+    await importLogStore(path, { ...options, segmentBytes: values.segmentBytes })
+    if (values.compression !== 'zstd') return
+    // Only a compaction writes compressed blocks.
+    const engine = await openEngine(path, values, { disk: rest.disk, replica: rest.replica, createIfMissing: false })
+    return void (await engine.compact('all').finally(() => engine.close()))
+  }
   const { importTableStore } = await import('@orbitkv/engine-table')
   return importTableStore(path, { ...options, backend: values.backend, openTable })
 }

@@ -1,6 +1,14 @@
 /** Salvaging a damaged store of any backend into another directory. Manual: docs/operating/damage.md */
 
-import { engineErrors, type OpenTable, readSettingsRecord, updateSettingsRecord } from '@orbitkv/engine'
+import {
+  backedUpMarkName,
+  engineErrors,
+  type OpenTable,
+  readCheckedJson,
+  readSettingsRecord,
+  updateSettingsRecord,
+  writeCheckedJson,
+} from '@orbitkv/engine'
 import { type RepairOptions as LogRepairOptions, repairStore as repairLogStore } from '@orbitkv/engine-log'
 import { lockSource, type RepairReport } from '@orbitkv/log'
 import { entriesOf } from '@orbitkv/log/layout'
@@ -30,18 +38,18 @@ export async function repairStore(path: string, options: RepairOptions): Promise
   if (report.isWritten) await createRepairedCatalog(disk, { source, target }, realRandomUint32)
   const derived = report.isWritten && report.lost.length > 0 && (await resetDerived(disk, target, options))
   if (report.isWritten) await updateSettingsRecord(disk, target, readSettingsRecord(disk, source) ?? {})
+  if (report.isWritten) await carryMark(disk, source, target)
   // The copy will replace the store, so it needs the store's owner.
   if (report.isWritten) handOver(disk, target, source)
-  const unused = report.faults.length === 0 ? [] : [...(report.unused ?? []), ...setAsideIn(disk, source)]
-  return { ...report, ...derived, ...(unused.length > 0 && { unused }) }
+  return { ...report, ...derived }
 }
 
-/** The files that earlier openings have set aside. */
-function setAsideIn(disk: Disk, path: string): string[] {
-  const within = (directory: string): string[] => entriesOf(disk, directory).map((name) => `${directory}/${name}`)
-  return within(`${path}/set-aside`)
-    .filter((directory) => /\/\d$/.test(directory))
-    .flatMap(within)
+/** Without the mark, the store's backup target would take the copy for an old one. */
+async function carryMark(disk: Disk, source: string, target: string): Promise<void> {
+  if (!disk.exists(`${source}/${backedUpMarkName}`)) return
+  const mark = readCheckedJson(disk, `${source}/${backedUpMarkName}`) ?? {}
+  await writeCheckedJson(disk, `${target}/${backedUpMarkName}`, mark as object)
+  await disk.syncDirectory(target)
 }
 
 async function resetDerived(disk: Disk, path: string, options: RepairOptions): Promise<DerivedReport> {

@@ -92,6 +92,8 @@ export interface ShardRecord {
   readonly forcedRevision?: number | undefined
   /** Whether the history of `forcedAt` leaves earlier revisions readable. */
   readonly keepsPositions?: boolean | undefined
+  /** The shard was recovered or promoted on a minority of the cluster's replicas, and takes only writes that ask for one copy. */
+  readonly lacksCopies?: true | undefined
   /** Set if the last forced recovery did not start from a replica. */
   readonly forcedFrom?: 'backup' | 'nothing' | undefined
   /** Unique to the recovery that is making a copy for the shard, so that an earlier one cannot complete. */

@@ -371,6 +371,14 @@ export class Membership {
       if (this.#client.metadata.cluster !== undefined) return
       throw coordinatorErrors.state_lost({ cluster: existing.id })
     }
+    try {
+      if (seed === undefined) await this.#options.checkCreation?.()
+    } catch (error) {
+      // What the check has found may be the work of a cluster that another node has created meanwhile.
+      await this.#client.metadata.refresh()
+      if (this.#client.metadata.cluster === undefined) throw error
+      return
+    }
     // The cluster record may name this directory as its seed, so its identity must be durable first.
     await writeStateFile(storage.disk, this.#path, this.state)
     await this.#client.metadata.swap('cluster', 'config', undefined, {

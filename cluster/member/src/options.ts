@@ -72,6 +72,8 @@ export interface NodeOptions extends ClientOptions {
   readonly peers: readonly Address[]
   /** Used only by the node that creates the cluster. */
   readonly initial: { readonly size: number; readonly shards: number; readonly replicas: number }
+  /** Called before the node creates an empty cluster. It rejects if the cluster's data is known to be elsewhere. */
+  readonly checkCreation?: (() => Promise<void>) | undefined
   /** The configured number of replicas, which the cluster may not have granted. */
   readonly replicasWanted?: number | undefined
   /** Why the node would fail after a restart. */

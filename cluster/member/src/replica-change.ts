@@ -23,13 +23,21 @@ export interface Step {
   readonly needsEpoch: boolean
 }
 
+/** Whether these members are no majority of the replicas that the cluster keeps. */
+export function lacksCopies(members: readonly ReplicaId[], replicas: number): true | undefined {
+  return 2 * members.length <= replicas || undefined
+}
+
 /** Only the leader of the record's epoch may call this, and only after its first entry has committed. */
 export function nextStep(situation: Situation): Step | undefined {
   const { record, planned, replicas, inSync } = situation
   const outside = (set: readonly ReplicaId[]): string[] => planned.filter((node) => !set.map(nodeOf).includes(node))
+  if (record.lacksCopies && !lacksCopies(record.members, replicas))
+    return { change: { lacksCopies: undefined }, needsEpoch: true }
   if (record.next !== undefined) {
     const change = { members: record.next, next: undefined, learners: outside(record.next), forming: false }
-    return { change, needsEpoch: true }
+    const hasCopies = record.lacksCopies && !lacksCopies(record.next, replicas)
+    return { change: { ...change, ...(hasCopies && { lacksCopies: undefined }) }, needsEpoch: true }
   }
   const learners = outside(record.members)
   if (!isSameSet(learners, record.learners)) return { change: { learners }, needsEpoch: false }

@@ -3,7 +3,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { seedsFor } from '@orbitkv/base'
-import { ClusterClient, clusterStatus, recoverCluster, requestSplit, verifyCluster } from '@orbitkv/cluster'
+import {
+  ClusterClient,
+  clusterStatus,
+  recoverCluster,
+  requestSplit,
+  setReplicas,
+  verifyCluster,
+} from '@orbitkv/cluster'
 import type { Coordinator } from '@orbitkv/coordination'
 import { type Change, engineErrors, putChange } from '@orbitkv/engine'
 import { SlotMap } from '@orbitkv/routing'
@@ -272,6 +279,8 @@ test('a standby verifies, stays a standby through a recovery, and follows a forc
     await regions.start(behind)
     await world.clock.sleep(1000)
     await recoverCluster(world.admin, { peers: [], acceptDataLoss: true })
+    await setReplicas(world.admin, 1)
+    await world.clock.sleep(10_000)
     await behind.call(0, 'marks', '101', { timeoutMs: 60_000 })
     regions.acknowledged.push('101')
     await regions.untilCaughtUp(standby[1])

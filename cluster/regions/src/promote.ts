@@ -6,7 +6,7 @@
  * Ordinary elections then choose the leaders, which resolve the transactions that were open at the cut.
  */
 
-import type { ClusterClient } from '@orbitkv/cluster'
+import { type ClusterClient, lacksCopies } from '@orbitkv/cluster'
 import { historyRevisionStep } from '@orbitkv/engine'
 import { regionErrors } from './errors.ts'
 import { provesEnd } from './farewell.ts'
@@ -125,13 +125,15 @@ async function createShards(client: ClusterClient): Promise<void> {
       throw regionErrors.incomplete({ problem: `the nodes with shard ${shard} are down; start one and try again` })
     }
     const lastEpoch = Math.max(...replicas.map(({ epoch }) => epoch))
+    const members = replicas.map(({ replica }) => replica)
     await client.metadata.swap('shards', shard, undefined, {
       epoch: lastEpoch + gap,
       // A history is dated to the last epoch of the log, so that another standby in that epoch needs no snapshot.
       ...(startsHistory && { forcedAt: lastEpoch, keepsPositions }),
       forcedRevision: startsHistory ? revision + step : revision,
       election: client.newId(),
-      members: replicas.map(({ replica }) => replica),
+      members,
+      lacksCopies: lacksCopies(members, client.config.replicas),
       learners: [],
       forming: false,
     })

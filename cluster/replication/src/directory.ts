@@ -149,11 +149,11 @@ export class ReplicaDirectory {
   }
 
   async setFence(fence: Fence): Promise<void> {
-    const { epoch, election, members, next, forming, forcedAt, forcedRevision, keepsPositions } = fence
+    const { epoch, election, members, next, forming, forcedAt, forcedRevision, keepsPositions, lacksCopies } = fence
     assert(epoch > this.fence.epoch, 'a fence only rises')
     await this.#save({
       ...this.#state,
-      fence: { epoch, election, members, next, forming, forcedAt, forcedRevision, keepsPositions },
+      fence: { epoch, election, members, next, forming, forcedAt, forcedRevision, keepsPositions, lacksCopies },
     })
   }
 

@@ -68,7 +68,8 @@ export class Hosting {
     if (role === this.#role) return
     this.#role = role
     const { currentFence, leader } = this.#replica
+    const { epoch, lacksCopies } = currentFence
     if (role === undefined) host.detach(shard)
-    else host.attach(shard, this.#replica.store, { role, epoch: currentFence.epoch, replication: leader?.progress })
+    else host.attach(shard, this.#replica.store, { role, epoch, replication: leader?.progress, lacksCopies })
   }
 }

@@ -77,7 +77,13 @@ class Drill {
 
   async put(...keys: string[]): Promise<void> {
     const mutations = keys.map((key) => ({ op: 'put' as const, key: Buffer.from(key), value: Buffer.from(key) }))
-    await this.client.request((router) => new KvSession(router).write({ kind: 'write', conditions: [], mutations }))
+    const write = (acknowledgement: 'one' | 'quorum') =>
+      this.client.request((router) =>
+        new KvSession(router, { acknowledgement }).write({ kind: 'write', conditions: [], mutations }),
+      )
+    const { metadata } = this.cluster.admin
+    if (this.plans.length > 0) await metadata.refresh()
+    await write([...metadata.all('shards').values()].some(({ lacksCopies }) => lacksCopies) ? 'one' : 'quorum')
   }
 
   async has(key: string): Promise<boolean> {
@@ -182,7 +188,8 @@ drill('a forced recovery records its history, and ends a watch that waits in the
     const conditions = [{ range: { gte: Buffer.from('k') }, count: 1, revisionMax }]
     const write = { kind: 'write', conditions, mutations: [] } as const
     assert.equal(
-      (await survivor.request((router) => new KvSession(router).write(write))).failedCondition,
+      (await survivor.request((router) => new KvSession(router, { acknowledgement: 'one' }).write(write)))
+        .failedCondition,
       failedCondition,
     )
   }

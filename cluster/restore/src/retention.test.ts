@@ -5,7 +5,7 @@ import { test } from 'node:test'
 import { SlotMap } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import { pickSet } from './catalog.ts'
-import { keepFromOf, type RetentionRequest, retentionIn } from './retention.ts'
+import { keepFromOf, type RetentionRequest, retentionIn, startOfChains } from './retention.ts'
 import { Scenario } from './scenario-suite.ts'
 import { newestSlotsOf } from './slots.ts'
 
@@ -59,4 +59,11 @@ test('a shard without an expired backup keeps everything, and reads nothing of t
   const listings = t.mock.method(scenario.target.top, 'listMembers')
   assert.equal(await keepFromOfShard1(scenario, answer), 0)
   assert.deepEqual([answer.mock.callCount(), listings.mock.callCount()], [0, 0])
+})
+
+test('the chains that stay under any clock are counted across the leaders of a shard', async () => {
+  const { target } = await run(['0 a full 10..100', '0 a full 120..120', '0 b full 140..140', '0 b full 160..160'])
+  const member = (await pickSet(target, 'set')).members.at(-1)!
+  const starts = await Promise.all([2, 3, 4, 5].map((count) => startOfChains(target, member, count)))
+  assert.deepEqual(starts, [140, 120, 100, 0])
 })

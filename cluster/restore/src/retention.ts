@@ -5,7 +5,7 @@
  * for an earlier time keeps more, and may therefore be reused.
  */
 
-import { readEnds, type SetMember } from '@orbitkv/backup'
+import { readEnds, retryMisses, type SetMember, StoreListing } from '@orbitkv/backup'
 import { hour } from '@orbitkv/base'
 import { type Shard, unarchivedLogName } from '@orbitkv/shard'
 import { listSetOf, pickSet } from './catalog.ts'
@@ -66,6 +66,27 @@ export async function keepFromOf(
   const paths = await pathsOfBranches(lineage, member.shard, request.keepFrom)
   for (const shard of descendants) paths.push(...(await pathsOfBranches(lineage, shard, request.keepFrom)))
   return usedFrom(paths, target.at(member.directory).where, shared[member.directory] ?? request.keepFrom)
+}
+
+/**
+ * When the oldest of a shard's newest `count` full backups ended, or 0 if it has fewer. Keeping those protects the shard from
+ * clocks that are all ahead. The chains of its former leaders count too.
+ */
+export async function startOfChains(target: BackupTarget, member: SetMember, count: number): Promise<number> {
+  const times: number[] = []
+  for (const storeId of new Set([member.storeId, ...(await target.top.storesOf(member))])) {
+    const listing = await StoreListing.read(target.at(member.directory), storeId)
+    const ends = await retryMisses(() => {
+      const found: number[] = []
+      for (let at = listing.keys.length - 1; at >= 0 && found.length < count; at--) {
+        at = listing.chainStart(at)
+        if (at >= 0) found.push(listing.at(at)?.finishedAt ?? 0)
+      }
+      return found
+    })
+    times.push(...ends)
+  }
+  return times.sort((a, b) => b - a)[count - 1] ?? 0
 }
 
 /** Without one, the shard keeps everything, and need not know what the other shards have. */

@@ -27,7 +27,7 @@ import type { Disk, Log, LogLevel, Timer } from '@orbitkv/runtime'
 import { type BackedUp, backupServiceName, type Service, type Shard } from '@orbitkv/shard'
 import { findBrokenPath } from './evidence.ts'
 import { prunePredecessors } from './predecessors.ts'
-import { keepFromOf } from './retention.ts'
+import { keepFromOf, startOfChains } from './retention.ts'
 import { ShardArchive } from './shard-archive.ts'
 import { holdShard } from './shard-state.ts'
 import type { BackupTarget } from './target.ts'
@@ -207,7 +207,12 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     const { target, config, claim } = this.#options
     const keepMs = (await claim?.())?.keep ?? config.keep
     if (target === undefined || this.#member === undefined) return this.shard.clock.now() - keepMs
-    return keepFromOf(this.shard, target, this.#member, keepMs)
+    const keepFrom = await keepFromOf(this.shard, target, this.#member, keepMs)
+    // The schedule of a single server counts its chains itself. The newest chain always stays.
+    const chainsMin = this.shard.epoch === 0 ? 0 : Math.floor(keepMs / config.fullEvery)
+    return keepFrom > 0 && chainsMin > 1
+      ? Math.min(keepFrom, await startOfChains(target, this.#member, chainsMin))
+      : keepFrom
   }
 
   async #holdFiles(): Promise<FilesHold> {

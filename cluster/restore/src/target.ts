@@ -60,8 +60,10 @@ function underPrefix(objects: ObjectStore, directory: string): ObjectStore {
     head: (key, ...rest) => objects.head(prefix + key, ...rest),
     delete: (key, ...rest) => objects.delete(prefix + key, ...rest),
     sweep: (key, ...rest) => objects.sweep(prefix + key, ...rest),
-    async *list(start, ...rest) {
-      for await (const key of objects.list(prefix + start, ...rest)) yield key.slice(prefix.length)
+    async *list(start, options = {}) {
+      const sizes = options.sizes && new Map<string, number>()
+      for await (const key of objects.list(prefix + start, { ...options, sizes })) yield key.slice(prefix.length)
+      for (const [key, bytes] of sizes ?? []) options.sizes?.set(key.slice(prefix.length), bytes)
     },
     close: () => {},
   }

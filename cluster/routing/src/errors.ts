@@ -10,6 +10,10 @@ export const routingErrors = defineErrors('routing', {
     text: 'a transaction on shard {shard} has kept a key locked for {waitMs} ms; the request was not run',
   },
   unavailable: { retry: 'later', text: 'shard {shard} has no reachable leader; the request was not run' },
+  too_few_copies: {
+    retry: 'later',
+    text: 'shard {shard} has too few replicas since its recovery; start another node, or run orbit cluster rebalance --replicas 1; the request was not run',
+  },
   outcome_unknown: { retry: 'no', text: 'the request may or may not have taken effect: {reason}' },
   timeout: {
     retry: 'no',

@@ -47,6 +47,7 @@ const refusalCodes = [
   'routing.locked',
   'routing.unavailable',
   'routing.overloaded',
+  'routing.too_few_copies',
   'routing.bad_deadline',
 ]
 

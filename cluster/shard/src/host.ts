@@ -81,13 +81,13 @@ export class ShardHost implements Endpoint {
    * batch. Resolves once that has committed. Fails with `routing.not_leader` if the shard's role has ended.
    */
   async changeOwnership(shard: Shard, next: (position: number) => Ownership): Promise<void> {
-    const { id, store, role, epoch, replication } = shard
+    const { id, store, role, epoch, replication, lacksCopies } = shard
     if (shard.signal.aborted || role !== 'leader') throw routingErrors.not_leader({ shard: id })
     this.detach(id)
     try {
       this.#writeOwnership(store, next(store.stats().appendedPosition + 1))
     } finally {
-      this.attach(id, store, { role, epoch, replication })
+      this.attach(id, store, { role, epoch, replication, lacksCopies })
     }
     await this.#shards.get(id)?.commit()
   }

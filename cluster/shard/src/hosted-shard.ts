@@ -41,6 +41,7 @@ export class HostedShard implements Shard {
   readonly role: ShardRole['role']
   readonly epoch: number
   readonly replication: ShardRole['replication']
+  readonly lacksCopies: ShardRole['lacksCopies']
   readonly clock: Clock
   readonly router: Router
   readonly signal: AbortSignal
@@ -61,12 +62,18 @@ export class HostedShard implements Shard {
   /** The commits that calls of the current turn share. */
   readonly #nextCommits = new Map<CommitLevel, Promise<void>>()
 
-  constructor(id: number, store: Store, { role, epoch, replication }: ShardRole, options: ShardHostOptions) {
+  constructor(
+    id: number,
+    store: Store,
+    { role, epoch, replication, lacksCopies }: ShardRole,
+    options: ShardHostOptions,
+  ) {
     this.id = id
     this.store = store
     this.role = role
     this.epoch = epoch
     this.replication = replication
+    this.lacksCopies = lacksCopies
     this.clock = options.clock
     this.router = options.router
     this.#onError = options.onError

@@ -13,6 +13,8 @@ export interface ShardRole {
   readonly epoch: number
   /** Only a leader in a cluster has this. Every voting replica has synced the log up to the position `durableOnAll`. */
   readonly replication?: { readonly durableOnAll: number } | undefined
+  /** Set while a recovered shard has too few replicas to acknowledge a write at any level but `one`. */
+  readonly lacksCopies?: true | undefined
 }
 
 /** A shard in one role and epoch, and on a leader with one set of slots: a split restarts its services. */
@@ -56,6 +58,8 @@ export interface Service<Request = unknown> {
    * has read an uncommitted change or the leader has no lease.
    */
   isRead?(request: Request): boolean
+  /** Whether a shard that lacks copies must refuse the request. Without this method, it refuses all that are not `isRead`. */
+  isWrite?(request: Request): boolean
   /** Whether the reply leaves at once, because it says nothing that its caller relies on before a later call confirms it. */
   isProvisional?(request: Request): boolean
   /**

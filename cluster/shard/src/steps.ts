@@ -201,6 +201,10 @@ function admit(shard: Shard, call: Call): Service {
   if (shard.signal.aborted || !admits(shard, needsLeader)) throw routingErrors.not_leader({ shard: shard.id })
   if (service?.call === undefined) throw routingErrors.no_such_service({ shard: shard.id, service: call.service })
   for (const slot of call.slots ?? []) if (!shard.owns(slot)) throw routingErrors.wrong_shard({ shard: shard.id, slot })
+  if (shard.lacksCopies && call.consistency === 'strong' && call.acknowledgement !== 'one') {
+    const isWrite = service.isWrite?.(call.request) ?? service.isRead?.(call.request) !== true
+    if (isWrite) throw routingErrors.too_few_copies({ shard: shard.id })
+  }
   return service
 }
 

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { MiB } from '@orbitkv/base'
-import { clusterStatus, drainNode, raiseReplicas, recoverCluster, removeNode, shardsOn } from '@orbitkv/cluster'
+import { clusterStatus, drainNode, recoverCluster, removeNode, setReplicas, shardsOn } from '@orbitkv/cluster'
 import type { CallOptions } from '@orbitkv/routing'
 import { type Machine, peerPort, registerService, SimulatedCluster, type SimulationOptions } from './index.ts'
 
@@ -267,7 +267,7 @@ scenario('a coordinator restored from a backup keeps a raised number of replicas
   const { revision } = cluster.coordinator
   cluster.addMachine()
   await cluster.clock.sleep(1000)
-  await raiseReplicas(cluster.admin, 4)
+  await setReplicas(cluster.admin, 4)
   await cluster.verify()
   cluster.coordinator.restore(revision)
   await cluster.clock.sleep(5000)
@@ -292,7 +292,12 @@ scenario(
     })
     cluster.checksInvariants = false
     assert.equal((await recoverCluster(cluster.admin, { peers: [], acceptDataLoss: true }))[0].action, 'forced')
-    assert.equal((await put(b, 'after')).value, 'first')
+    for (const acknowledgement of ['quorum', 'all'] as const)
+      await assert.rejects(put(b, 'unsafe', { acknowledgement }), { code: 'routing.too_few_copies' })
+    assert.equal((await put(b, 'on one copy', { acknowledgement: 'one' })).value, 'first')
+    a.start()
+    await cluster.clock.sleep(5000)
+    assert.equal((await put(b, 'after')).value, 'on one copy')
     cluster.heal()
     await cluster.verify()
     assert.equal(await get(leader, { consistency: 'eventual' }), 'after')

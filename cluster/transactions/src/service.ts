@@ -109,6 +109,11 @@ class TransactionService implements Service<Message | SnapshotMessage> {
     return kind === 'check' || kind === 'look' || kind === 'open' || kind === 'trace'
   }
 
+  /** The other messages end a transaction that has begun, and so free its locks. */
+  isWrite({ kind }: Message | SnapshotMessage): boolean {
+    return kind === 'prepare'
+  }
+
   /** `open` confirms the other two steps of a gate, and every shard has confirmed its revision in a snapshot. */
   isProvisional({ kind }: Message | SnapshotMessage): boolean {
     return kind === 'pause' || kind === 'close' || kind === 'snapshot'

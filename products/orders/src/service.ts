@@ -248,6 +248,10 @@ export class OrdersService implements Service<OrdersRequest> {
     return this.#settings.problems[0]
   }
 
+  isWrite({ kind }: OrdersRequest): boolean {
+    return kind === 'execute' || restartableKinds.has(kind)
+  }
+
   call(request: OrdersRequest, call: Call): unknown {
     this.#follow()
     const { pending } = this.#loader

@@ -16,6 +16,7 @@ import type { HeldColdObject, HeldFile, TieredHold } from '@orbitkv/engine'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock, Disk } from '@orbitkv/runtime'
 import { UpkeepJob } from '@orbitkv/runtime'
+import { markBackedUp } from './backed-up.ts'
 import { assertNotBehind, hasLeft } from './behind.ts'
 import { Chain, type Continuation, continuation, logEndOf } from './chain.ts'
 import { copyColdObjects } from './cold.ts'
@@ -78,10 +79,9 @@ export interface BackupOptions {
   readonly isReplica?: boolean | undefined
   /** Whether to ask the target if a copy of the store has gone on from `chain`. */
   readonly watchesTarget?: boolean | undefined
-  /**
-   * Whether a `BackupSchedule` makes this backup. The cold-tier objects that a scheduled backup refers to are released
-   * when the backup is pruned. Those of any other backup are kept until an operator releases them.
-   */
+  /** Whether to record the backup in the store's directory. A command does not, since it may be reading a temporary copy. */
+  readonly marksStore?: boolean | undefined
+  /** Whether a `BackupSchedule` makes this backup, whose pruning releases the cold objects that it has marked. */
   readonly isScheduled?: boolean
   /** Called when a full or incremental backup starts to copy, also in place of an archive. */
   readonly onBase?: () => void
@@ -182,7 +182,6 @@ class Backup {
 
   async #begin(): Promise<void> {
     await this.#options.claim?.(this.#hold.storeId)
-    if (this.#options.isScheduled !== true) await this.#hold.cold?.keep()
   }
 
   #hasNewLog(before: Manifest): boolean {
@@ -248,7 +247,11 @@ class Backup {
     )
     const inherited = replaced.flatMap(({ pieces }) => pieces).filter((piece) => !listed.has(keyOf(piece)))
     const described = this.#describe(chain, kind, how, sequence, [...inherited, ...copied])
-    const manifest = withFirstChain({ ...described, ...chain.orderOf(described) }, chain.manifests)
+    const isMarked = this.#options.marksStore && (await markBackedUp(this.#options.disk, this.#hold))
+    const manifest = withFirstChain(
+      { ...described, ...chain.orderOf(described), ...(isMarked && { isMarked }) },
+      chain.manifests,
+    )
     await vault.writeManifest(manifest, signal)
     chain.add(manifest)
     // Delete the manifests of the replaced archives, whose pieces the new manifest now lists. Delete the newest first,

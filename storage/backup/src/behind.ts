@@ -2,11 +2,13 @@
  * Tells a store from an old copy of it, which has the same id. A store is *behind* if its backups have writes that it lacks.
  *
  * Two events excuse that, because an operator has asked for them: a repair or conversion that no backup has seen yet, and a
- * history that starts above all backups, as `orbit backup adopt` starts one.
+ * history that starts above all backups, as `orbit backup adopt` starts one. Where the log cannot show whether the store had
+ * its newest backup's writes, the mark of backed-up.ts does.
  */
 
 import type { FilesHold } from '@orbitkv/engine'
 import type { Disk } from '@orbitkv/runtime'
+import { backedUpTo } from './backed-up.ts'
 import { Chain, continuation } from './chain.ts'
 import { backupErrors } from './errors.ts'
 import { historyOf } from './log-parts.ts'
@@ -36,10 +38,13 @@ export function hasLeft(hold: FilesHold, { end }: Manifest): boolean {
 async function isBehind(vault: BackupRepository, disk: Disk, hold: FilesHold, newest: Manifest): Promise<boolean> {
   const { storeId, rewriteId, histories = [] } = hold
   if (hasLeft(hold, newest)) return false
+  const lacksMark = (): boolean =>
+    newest.isMarked === true && (backedUpTo(disk, hold) ?? Infinity) < newest.end.revision
   if (rewriteId !== newest.rewriteId) {
-    if (rewriteId === undefined) return true
+    if (rewriteId === undefined || lacksMark()) return true
     return (await vault.history(storeId)).manifests.some((one) => one.rewriteId === rewriteId)
   }
   if (hold.revision < newest.end.revision || historyOf(histories) < historyOf(newest.histories ?? [])) return true
-  return continuation(disk, new Chain(storeId, [newest], newest.sequence), hold) === 'diverged'
+  const how = continuation(disk, new Chain(storeId, [newest], newest.sequence), hold)
+  return how === 'diverged' || (how === 'gap' && lacksMark())
 }

@@ -70,6 +70,7 @@ export class Chain {
         repository,
         storeId,
         manifests.flatMap(({ pieces }) => pieces),
+        new Map(),
       )
     )
   }
@@ -164,23 +165,25 @@ export class Chain {
   }
 }
 
-/** Resolves to the key of one of these pieces that the target lacks or has marked as damaged, if there is one. */
+/** The key of a piece that the target lacks or has marked as damaged. With `sizes`, also of one that is cut short. */
 export async function findLostPiece(
   repository: BackupRepository,
   storeId: string,
   pieces: readonly Piece[],
+  sizes?: Map<string, number>,
 ): Promise<string | undefined> {
   if (pieces.length === 0) return undefined
   const unseen = new Set(pieces.map((piece) => repository.pieceKey(storeId, piece)))
   const marks = new Map(Array.from(unseen, (key) => [damageMarkOf(key), key]))
   const sequences = pieces.map(({ sequence }) => sequence).sort((a, b) => a - b)
   for (const prefix of rangePrefixes(storeId, sequences[0], sequences[sequences.length - 1])) {
-    for await (const key of repository.objects.list(prefix)) {
+    for await (const key of repository.objects.list(prefix, { sizes })) {
       if (marks.has(key)) return marks.get(key)
       unseen.delete(key)
     }
   }
-  return repository.findAbsent(unseen)
+  const short = pieces.find((one) => (sizes?.get(repository.pieceKey(storeId, one)) ?? Infinity) < one.to - one.from)
+  return short === undefined ? repository.findAbsent(unseen) : repository.pieceKey(storeId, short)
 }
 
 export function continuation(disk: Disk, chain: Chain, hold: FilesHold): Continuation {

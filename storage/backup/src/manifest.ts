@@ -104,6 +104,8 @@ export interface Manifest {
   readonly lag?: Lag | undefined
   /** That of the store's `orbit.json`, if it has one. */
   readonly rewriteId?: string | undefined
+  /** Set if the store's directory has recorded this backup (backed-up.ts). */
+  readonly isMarked?: true | undefined
   /** In Unix milliseconds. */
   readonly startedAt: number
   readonly finishedAt: number

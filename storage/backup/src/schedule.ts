@@ -232,7 +232,7 @@ export class BackupSchedule {
 
   get #common(): Omit<BackupOptions, 'kind'> {
     const { vault, disk, clock, config, settings, isStandalone, claim } = this.#options
-    const writing = { claim, isReplica: !isStandalone, watchesTarget: isStandalone }
+    const writing = { claim, isReplica: !isStandalone, watchesTarget: isStandalone, marksStore: isStandalone }
     const pace = { bytesPerSecond: config.bytesPerSecond, archiveMsMax: this.#archiveMsMax }
     return { vault, disk, clock, settings, ...pace, ...writing, signal: this.#stop.signal, isScheduled: true }
   }

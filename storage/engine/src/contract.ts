@@ -150,6 +150,8 @@ export interface HeldFile {
 /** The files that make up a state, which a backup copies. They are not deleted until they are released. */
 export interface FilesHold {
   readonly storeId: string
+  /** The store's directory. */
+  readonly directory?: string
   /** The sorted or table files, followed by the log segments in order. */
   readonly files: readonly HeldFile[]
   /** The manifest: which files are live, and where the log starts. */

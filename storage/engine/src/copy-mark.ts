@@ -3,7 +3,7 @@
 import type { Disk } from '@orbitkv/runtime'
 import { readCheckedJson, writeCheckedJson } from './checked-json.ts'
 import type { FilesHold } from './contract.ts'
-import { copyMarkName, type HeldColdObject, keepMarkName, type TieredHold, tierCatalogName } from './tiers.ts'
+import { copyMarkName, type HeldColdObject, type TieredHold, tierCatalogName } from './tiers.ts'
 
 interface MarkOptions {
   readonly disk: Disk
@@ -11,30 +11,29 @@ interface MarkOptions {
   readonly time: number
 }
 
+/** The file that says how far a store's backups reach. A repair carries it over. */
+export const backedUpMarkName = 'backed-up'
+
 /** Several copies of a store may start at once, so each stages its marker under a unique name. */
 let marksStaged = 0
 
 /** Records that a tiered store's files are being copied, so that the objects they point to are kept. */
 export async function markCopied(hold: FilesHold, options: MarkOptions): Promise<TieredHold> {
   try {
-    if (!options.disk.exists(`${options.path}/${tierCatalogName}`)) return hold
-    await writeMark(copyMarkName, options)
-    const cold = {
-      objects: () => objectsInUse(options),
-      keep: () => writeMark(keepMarkName, options),
-      markedAt: options.time,
-    }
-    return { ...hold, cold }
+    const located = Object.assign(hold, { directory: options.path })
+    if (!options.disk.exists(`${options.path}/${tierCatalogName}`)) return located
+    await writeMark(options)
+    return { ...located, cold: { objects: () => objectsInUse(options), markedAt: options.time } }
   } catch (error) {
     await hold.release()
     throw error
   }
 }
 
-async function writeMark(name: string, { disk, path, time }: MarkOptions): Promise<void> {
-  const staged = `${path}/${name}.${marksStaged++}`
+async function writeMark({ disk, path, time }: MarkOptions): Promise<void> {
+  const staged = `${path}/${copyMarkName}.${marksStaged++}`
   await writeCheckedJson(disk, staged, { time })
-  await disk.replace(staged, `${path}/${name}`)
+  await disk.replace(staged, `${path}/${copyMarkName}`)
   await disk.syncDirectory(path)
 }
 

@@ -11,6 +11,7 @@ import type { RecordView } from './record.ts'
 /** The names of the tiering files in a store's directory. Spec: docs/formats/tiers-v1.md */
 export const tierCatalogName = 'tiers'
 export const copyMarkName = 'tiers.copied'
+/** Only release 0.10.0 and earlier wrote it, for backups without copies of the cold objects. */
 export const keepMarkName = 'tiers.kept'
 export const releaseMarkName = 'tiers.released'
 
@@ -32,11 +33,6 @@ export interface TieredHold extends FilesHold {
      * if the catalog is damaged.
      */
     objects(): HeldColdObject[] | undefined
-    /**
-     * Keeps the cold objects until an operator releases them. Use it when no server knows how long the copy of the
-     * files will be needed, as with a manual backup.
-     */
-    keep(): Promise<void>
     /** The time of the marker that protects the objects. */
     readonly markedAt?: number
   }

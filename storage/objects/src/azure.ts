@@ -197,7 +197,7 @@ class AzureObjects implements ObjectStore {
     }
   }
 
-  async *list(prefix: string, { shallow, signal }: ListOptions = {}): AsyncIterable<string> {
+  async *list(prefix: string, { shallow, signal, sizes }: ListOptions = {}): AsyncIterable<string> {
     let continuationToken = ''
     do {
       const { value: page } = await this.#request('listing', prefix, signal, async (sdk) => {
@@ -208,6 +208,9 @@ class AzureObjects implements ObjectStore {
         return blobs.byPage(continuationToken === '' ? {} : { continuationToken }).next()
       })
       const { blobItems, blobPrefixes = [] } = page.segment
+      for (const { name, properties } of blobItems)
+        if (properties.contentLength !== undefined)
+          sizes?.set(name.slice(this.#prefix.length), properties.contentLength)
       for (const { name } of [...blobItems, ...blobPrefixes]) yield name.slice(this.#prefix.length)
       continuationToken = page.continuationToken ?? ''
     } while (continuationToken !== '')

@@ -18,7 +18,7 @@ export type Call =
   | readonly ['put', key: string, body: Uint8Array, { ifAbsent: boolean; isPaced: boolean }]
   | readonly ['get' | 'head' | 'delete' | 'sweep', key: string]
   | readonly ['getRange', key: string, start: number, end: number]
-  | readonly ['list', prefix: string, shallow: boolean]
+  | readonly ['list', prefix: string, shallow: boolean, wantsSizes: boolean]
 
 export interface Reply {
   readonly id: number
@@ -70,8 +70,11 @@ function run({ owner, path }: Place, request: Call, signal: AbortSignal): unknow
     }
     case 'getRange':
       return folder.getRange(request[1], request[2], request[3])
-    case 'list':
-      return Readable.from(folder.list(request[1], { shallow: request[2], signal })).toArray()
+    case 'list': {
+      const sizes = request[3] ? new Map<string, number>() : undefined
+      const listed = Readable.from(folder.list(request[1], { shallow: request[2], signal, sizes })).toArray()
+      return listed.then((keys) => ({ keys, sizes }))
+    }
     default:
       return folder[request[0]](request[1])
   }

@@ -162,7 +162,19 @@ export class FolderObjects implements ObjectStore {
 
   async *list(prefix: string, options: ListOptions = {}): AsyncIterable<string> {
     // Only the prefix's deepest folder and its subfolders can hold matching keys.
-    yield* this.#listFolder(prefix.slice(0, prefix.lastIndexOf('/') + 1), prefix, options)
+    for await (const key of this.#listFolder(prefix.slice(0, prefix.lastIndexOf('/') + 1), prefix, options)) {
+      if (options.sizes !== undefined && !key.endsWith('/')) options.sizes.set(key, await this.#sizeOf(key))
+      yield key
+    }
+  }
+
+  async #sizeOf(key: string): Promise<number> {
+    try {
+      return (await this.head(key))?.bytes ?? 0
+    } catch (error) {
+      if (hasCode(error, 'objects.corrupt')) return 0
+      throw error
+    }
   }
 
   async *#listFolder(folder: string, prefix: string, options: ListOptions): AsyncIterable<string> {

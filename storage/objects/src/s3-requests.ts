@@ -55,7 +55,7 @@ export interface S3Requests {
     prefix: string,
     after: ListCursor | undefined,
     options: ListOptions,
-  ): Promise<{ keys: string[]; next?: ListCursor }>
+  ): Promise<{ keys: string[]; sizes?: readonly (number | undefined)[]; next?: ListCursor }>
   delete(key: string, signal?: AbortSignal): Promise<void>
   close(): void
 }
@@ -242,13 +242,14 @@ export async function openS3(config: S3Settings, clock: Clock, isGoogle = false)
       }
       const page = await client.send(new sdk.ListObjectsV2Command({ Bucket, Prefix, ...more }), until(signal))
       const keys = (page.Contents ?? []).map(({ Key }) => Key ?? '')
+      const sizes = (page.Contents ?? []).map(({ Size }) => Size)
       for (const folder of page.CommonPrefixes ?? []) keys.push(folder.Prefix ?? '')
       // Some services send a token with the last page, empty or not, and some send none with a truncated page.
       const token = page.NextContinuationToken || undefined
-      if (!(page.IsTruncated ?? token !== undefined)) return { keys }
+      if (!(page.IsTruncated ?? token !== undefined)) return { keys, sizes }
       // The keys in a folder sort after its name, and before that name with a tilde.
       const last = keys.toSorted().at(-1)?.replace(/\/$/, '/~')
-      return { keys, next: { token, key: last ?? after?.key ?? '' } }
+      return { keys, sizes, next: { token, key: last ?? after?.key ?? '' } }
     },
     async delete(Key, signal) {
       await client.send(new sdk.DeleteObjectCommand({ Bucket, Key }), until(signal))

@@ -190,7 +190,11 @@ class S3Objects implements ObjectStore {
   async *list(prefix: string, options: ListOptions = {}): AsyncIterable<string> {
     let after: ListCursor | undefined
     do {
-      const { keys, next } = await this.#retrying('listing', prefix, options.signal, () =>
+      const {
+        keys,
+        sizes = [],
+        next,
+      } = await this.#retrying('listing', prefix, options.signal, () =>
         this.#requests.list(this.#prefix + prefix, after, options),
       )
       // A listing that is cut short would make backups or claims look absent.
@@ -203,6 +207,8 @@ class S3Objects implements ObjectStore {
         const reason = 'its listing is incomplete and does not advance'
         throw objectsErrors.refused({ operation: 'listing', key: prefix, where: this.where, reason })
       }
+      for (const [index, bytes] of sizes.entries())
+        if (bytes !== undefined) options.sizes?.set(keys[index].slice(this.#prefix.length), bytes)
       for (const key of keys) yield key.slice(this.#prefix.length)
       after = next
     } while (after !== undefined)

@@ -72,8 +72,11 @@ export class ThreadedFolder implements ObjectStore {
     return call(this.#place, ['head', key])
   }
 
-  async *list(prefix: string, { shallow = false, signal }: ListOptions = {}): AsyncIterable<string> {
-    yield* await call<string[]>(this.#place, ['list', prefix, shallow], signal)
+  async *list(prefix: string, { shallow = false, signal, sizes }: ListOptions = {}): AsyncIterable<string> {
+    type Listed = { keys: string[]; sizes?: Map<string, number> }
+    const listed = await call<Listed>(this.#place, ['list', prefix, shallow, sizes !== undefined], signal)
+    for (const [key, bytes] of listed.sizes ?? []) sizes?.set(key, bytes)
+    yield* listed.keys
   }
 
   delete(key: string): Promise<void> {

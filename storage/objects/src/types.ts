@@ -35,6 +35,8 @@ export interface PutOptions extends ChangeOptions {
 export interface ListOptions extends RequestOptions {
   /** If true, each subfolder is listed as its name followed by a slash, instead of the keys in it. */
   readonly shallow?: boolean
+  /** Receives the size of each listed object, where the service tells it. A local file that is cut short has the size 0. */
+  readonly sizes?: Map<string, number> | undefined
 }
 
 export interface ObjectInfo {

@@ -93,7 +93,6 @@ export function serverRecord(config: Configuration): SettingsRecord | undefined 
 /** What to say after a conversion has written the store at `path` without the compression that it is meant to have. */
 export function compressionWarning(config: Configuration, backend: string, path: string): string | undefined {
   if ((optionsFromRecord(config).compression ?? config.get('store.compression')) !== 'zstd') return undefined
-  return backend === 'mmap'
-    ? `${path} is no longer compressed, and may exceed its quota; run orbit compact --compression zstd --data ${path}`
-    : `${backend} does not use the store's zstd compression, so ${path} may be larger and exceed its quota`
+  if (backend === 'mmap') return undefined
+  return `${backend} does not use the store's zstd compression, so ${path} may be larger and exceed its quota`
 }

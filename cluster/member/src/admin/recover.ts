@@ -29,6 +29,7 @@ import type { Address } from '@orbitkv/runtime'
 import { type ClusterClient, isStandby, voterNodes } from '../client.ts'
 import type { NodeDescription } from '../description.ts'
 import { clusterErrors } from '../errors.ts'
+import { lacksCopies } from '../replica-change.ts'
 import type { NewSource } from './copies.ts'
 import { cutTogether } from './cut-together.ts'
 import { type Discovery, discover } from './discover.ts'
@@ -291,9 +292,11 @@ async function force(
     Math.max(revision, stored?.forcedRevision ?? 0, plan.backup?.revision ?? 0, plan.standby?.revision ?? 0),
   )
   const forcedRevision = issued + (isEmpty ? emptyRevisionStep : revisionStep)
+  const voters = keepsVoters ? { members: fence.members, next: fence.next } : { members: [head.replica] }
   await writeRecord(client, decision, {
     epoch,
-    ...(keepsVoters ? { members: fence.members, next: fence.next } : { members: [head.replica] }),
+    ...voters,
+    lacksCopies: lacksCopies(voters.members, client.config.replicas),
     forming: false,
     forcedAt: epoch,
     forcedRevision,

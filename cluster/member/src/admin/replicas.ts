@@ -1,9 +1,9 @@
-/** Raises the number of replicas. This only changes the cluster's record; the shards' leaders then add the copies. */
+/** Changes the number of replicas. This only changes the cluster's record; the shards' leaders then add the copies. */
 
 import type { ClusterClient } from '../client.ts'
 import { clusterErrors } from '../errors.ts'
 
-export async function raiseReplicas(client: ClusterClient, replicas: number): Promise<void> {
+export async function setReplicas(client: ClusterClient, replicas: number): Promise<void> {
   const { metadata } = client
   await metadata.refresh()
   await metadata.update('cluster', 'config', () => {
@@ -11,7 +11,11 @@ export async function raiseReplicas(client: ClusterClient, replicas: number): Pr
     const refusal = (reason: string): Error => clusterErrors.cannot_replicate({ replicas, reason })
     const nodes = [...metadata.all('nodes').values()].filter(({ id, state }) => state === 'active' && client.isLive(id))
     if (config.split !== undefined) throw clusterErrors.split_running({ shard: config.split.parent })
-    if (replicas < config.replicas) throw refusal(`the cluster keeps ${config.replicas}, and that number cannot fall`)
+    const most = Math.max(
+      0,
+      ...[...metadata.all('shards').values()].map(({ members, next }) => (next ?? members).length),
+    )
+    if (replicas < Math.min(most, config.replicas)) throw refusal(`a shard has ${most}, and that number cannot fall`)
     if (nodes.length < replicas) throw refusal(`each needs an active node, and the cluster has ${nodes.length}`)
     return { ...config, replicas }
   })

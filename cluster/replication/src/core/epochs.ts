@@ -15,6 +15,8 @@ export interface Fence extends ReplicaSet {
   readonly forcedRevision?: number | undefined
   /** Whether the history of `forcedAt` leaves earlier revisions readable. */
   readonly keepsPositions?: boolean | undefined
+  /** The shard was recovered or promoted on a minority of the cluster's replicas, and takes only writes that ask for one copy. */
+  readonly lacksCopies?: true | undefined
 }
 
 /** An entry of a log. */

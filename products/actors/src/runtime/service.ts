@@ -264,6 +264,10 @@ export class ActorService implements Service<ActorRequest> {
     return restartableKinds.has(kind)
   }
 
+  isWrite({ kind }: ActorRequest): boolean {
+    return ['call', 'delete', 'cancel', 'deliver', 'resend', 'drop', 'run', 'purge'].includes(kind)
+  }
+
   /** Calls keep their order in the mailbox, which these requests do not enter. */
   orderOf(request: ActorRequest): string | undefined {
     return ['resend', 'drop', 'run'].includes(request.kind) ? labelOf(request as ActorName) : undefined

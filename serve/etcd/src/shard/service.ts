@@ -18,7 +18,7 @@ import { Authenticator, type Caller } from '../auth/authenticator.ts'
 import { authOperations } from '../auth/operations.ts'
 import { Refusal, Rights } from '../auth/rights.ts'
 import { failures } from '../wire/failures.ts'
-import type { ResponseHeader } from '../wire/kv.ts'
+import type { ResponseHeader, TxnRequest } from '../wire/kv.ts'
 import { Compaction } from './compaction.ts'
 import { EventLog } from './event-log.ts'
 import { Leases } from './leases.ts'
@@ -27,6 +27,7 @@ import { StoreMetrics } from './metrics.ts'
 import { dataOperations, readOperations } from './operations.ts'
 import { PagedReads } from './paged-reads.ts'
 import { State } from './state.ts'
+import { flattenTxn } from './txn.ts'
 
 export const serviceName = 'etcd'
 
@@ -75,6 +76,17 @@ export function etcdService(options: EtcdServiceOptions): ServiceDefinition {
 /** Every operation reads before it changes anything, in the store or in memory. */
 const isRestartable = (): boolean => true
 
+/** A lease may still be renewed on a shard that lacks copies, so that its keys stay. */
+function isWrite({ operation, request }: ShardRequest): boolean {
+  if (operation === 'txn') {
+    const operations = flattenTxn(request as TxnRequest).flatMap(({ success, failure }) => [...success, ...failure])
+    return operations.some(({ request_put, request_delete_range }) => request_put ?? request_delete_range)
+  }
+  return /^(put|deleteRange|compact|lease(Grant|Revoke)|auth(En|Dis)able|(user|role)(Add|Delete|Change|Grant|Revoke).*)$/.test(
+    operation,
+  )
+}
+
 function lead(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest> {
   const { registry, retentionMs = 0, random = realRandomUint32 } = options
   const state = State.open(shard.store, random)
@@ -114,6 +126,7 @@ function lead(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest> 
     operation === 'range' && documents.isCommitted && state.owner.isCurrent
   return {
     isRead,
+    isWrite,
     isRestartable,
     call(request, { consistency }) {
       if (consistency !== 'strong') return run(shard, request, () => replicaScope(shard, options, metrics, maintenance))

@@ -329,7 +329,7 @@ export class Scripts implements LuaHost {
  * Throws if the script's shebang flags do not let it start under the current conditions.
  */
 function mayGrow({ server }: Call, { flags }: Script, mayWrite: boolean): boolean {
-  if (flags !== undefined && mayWrite && server.conditions.replicasMin > 0) throw new CommandError(noReplicas)
+  if (flags !== undefined && mayWrite && server.conditions.refusesWrites) throw new CommandError(noReplicas)
   if (!server.memoryLimit.isExceeded || flags?.has('allow-oom') === true) return true
   if (flags !== undefined && mayWrite) {
     throw new CommandError("OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'")

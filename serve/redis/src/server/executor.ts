@@ -245,7 +245,7 @@ export class Executor implements CommandRunner {
     } else if (!mayGrow && command.flags.includes('denyoom')) {
       command.rejections++
       reply.error(outOfMemory)
-    } else if (command.isWrite && server.conditions.replicasMin > 0) {
+    } else if (command.isWrite && server.conditions.refusesWrites) {
       command.rejections++
       reply.error(noReplicas)
     } else {

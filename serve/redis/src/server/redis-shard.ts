@@ -102,7 +102,7 @@ export class RedisShard implements LocalShard {
     this.scans = new ScanPositions(cursorTimeMs, id, cursorStep, shardCount, server.inheritedScans)
     this.memoryLimit = new MemoryLimit(source.cache, source.stats()?.cache, shardCount())
     this.memoryLimit.onGarbage = (storageIndex) => databases.wakeCollector(storageIndex)
-    this.conditions = new Conditions(this.memoryLimit)
+    this.conditions = new Conditions(this.memoryLimit, source.hosted?.lacksCopies)
     this.notifications = new Notifications({ server, databases, clock, log, watch, inTurn })
     this.tracking = new Tracking({
       server,

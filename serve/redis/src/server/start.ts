@@ -65,6 +65,8 @@ export async function hostRedis(host: ShardHost, options: HostedRedisOptions): P
       }
       return {
         call: (request, call) => crossShard.call(request, call),
+        // Each shard's vote refuses the commands that write.
+        isWrite: () => false,
         vote: (work) => crossShard.vote(work),
         apply: (work, records) => crossShard.apply(work, records),
         sweep: () => crossShard.sweep(),

@@ -37,7 +37,7 @@ export const noReply: Uint8Array = new Uint8Array(0)
 const retryMs = 25
 const firstReportMs = 10
 const reportEveryMs = 500
-const notRunCodes = ['routing.unavailable', 'routing.overloaded', 'routing.no_such_service']
+const notRunCodes = ['routing.unavailable', 'routing.too_few_copies', 'routing.overloaded', 'routing.no_such_service']
 
 /** A reset abandons an MSET, but does not stop it, since a program may send a write and exit. See server/overtaking.ts. */
 class WriteJob extends Job {

@@ -45,7 +45,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
   const repository = await Repository.open(worker, '--to')
   worker.onStop(() => repository.close())
   const isCreated = worker.isNew === true && host.shards.every(({ store }) => store.owner.revision === 0)
-  if (worker.layout.kind !== 'cluster' && !isCreated) await checkTarget(worker, repository)
+  if (worker.layout.kind !== 'cluster') await checkTarget(worker, repository, isCreated ? second : startCheckMsMax)
   if (config.get('backup.key_file') !== '') await watchKey(worker, repository)
   /** The latest service of each shard that this worker has led. */
   const services = new Map<number, BackupService>()
@@ -104,9 +104,9 @@ export async function start(worker: WorkerContext): Promise<Component> {
 
 /**
  * A server does not start if the target would refuse its backups, since it is then a copy or has the wrong settings. A target that
- * fails or is slow stops no start. A node of a cluster always starts, because its peers decide whether its data is current.
+ * fails or is slow stops no start. A node of an existing cluster always starts, because its peers decide whether its data is current.
  */
-async function checkTarget(worker: WorkerContext, repository: Repository): Promise<void> {
+async function checkTarget(worker: WorkerContext, repository: Repository, waitMs: number): Promise<void> {
   const check = async (): Promise<void> => {
     await repository.ownership.check(await setOf(worker))
     await Promise.all(
@@ -117,7 +117,7 @@ async function checkTarget(worker: WorkerContext, repository: Repository): Promi
     )
   }
   const { promise, resolve, reject } = Promise.withResolvers<void>()
-  const timer = worker.clock.after(startCheckMsMax, resolve)
+  const timer = worker.clock.after(waitMs, resolve)
   check().then(resolve, (error: unknown) =>
     error instanceof OrbitError && !isRefusal(error) ? resolve() : reject(error),
   )

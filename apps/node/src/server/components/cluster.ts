@@ -34,6 +34,7 @@ import { httpExtensions } from '../http-extensions.ts'
 import { peerPortOf } from '../listener.ts'
 import { nodeWarnings } from '../monitoring/warnings.ts'
 import { regionMetrics } from '../region/metrics.ts'
+import { checkNewCluster } from '../verdict/directory.ts'
 import { restartTest } from '../verdict/watch.ts'
 import { shareOfMachine } from './shards.ts'
 
@@ -119,6 +120,7 @@ async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<N
     advertisedHost: config.get('cluster.advertise') || config.get('cluster.host'),
     peers: configuredPeers(config),
     initial: { size, shards, replicas },
+    checkCreation: () => checkNewCluster(worker),
     resources: {
       descriptors: worker.disk.openFilesLeft(),
       memoryBytes: memoryBytes(),

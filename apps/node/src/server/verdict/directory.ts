@@ -151,11 +151,7 @@ function creationRefusal(config: Configuration, facts: Facts, isNew: boolean): O
     const evidence = `that is only the default for this folder, and ${config.file} lies in another`
     return { key: dataKey, error: cliErrors.store_elsewhere({ path, evidence, remedy: `set ${dataKey} in that file` }) }
   }
-  if (facts.hasOtherBackups) {
-    const evidence = `${backupTargetOf(config)} holds backups of one`
-    const remedy = "mount the data's volume, restore a backup"
-    return { key: dataKey, error: cliErrors.store_elsewhere({ path, evidence, remedy }) }
-  }
+  if (facts.hasOtherBackups) return { key: dataKey, error: otherBackupsError(config) }
   const shards = config.get('server.shards')
   if (!isAlone || shards === 0 || shards >= config.get('server.workers')) return undefined
   return { key: 'server.workers', error: cliErrors.too_few_shards({ path, shards }) }
@@ -224,6 +220,21 @@ export function backupTargetOf(config: Configuration): string {
   const target = config.get('backup.target')
   if (target === 's3://') return target + config.get('persistence.s3.bucket')
   return target === '' || target.includes('://') ? valueWithoutSecrets(target) : resolve(target)
+}
+
+/** A node must not create an empty cluster beside the backups of another. A standby may share its primary's target. */
+export async function checkNewCluster(
+  options: RepositoryOptions & { readonly isNew?: boolean | undefined },
+): Promise<void> {
+  const { config, isNew } = options
+  if (isNew || config.get('backup.target') === '' || config.get('region.primary') !== '') return
+  if (await targetHolds(options, (key) => backupName.test(key))) throw otherBackupsError(config)
+}
+
+function otherBackupsError(config: Configuration): OrbitError {
+  const evidence = `${backupTargetOf(config)} holds backups of one`
+  const remedy = "mount the data's volume, restore a backup, set another backup.target"
+  return cliErrors.store_elsewhere({ path: config.get(dataKey), evidence, remedy })
 }
 
 /** Whether the top of the backup target has such a name. Undefined if it fails or is slow, which the backups themselves report. */

@@ -97,7 +97,10 @@ function tableOf(manifests: readonly Manifest[], parts: readonly LogPart[]): str
     `${thousands(oldest.revision)} to ${thousands(end.revision)}`,
     formatBytes(bytesCopied),
   ])
-  const timeMax = [...manifests, ...parts].reduce((latest, { end }) => Math.max(latest, end.time), 0)
+  // A store's time falls when it is reset, so the newest backup counts and not the latest time.
+  const newest = manifests.at(-1)?.end
+  const ends = [...manifests.slice(-2), ...parts].filter(({ end }) => end.revision >= (newest?.revision ?? 0))
+  const timeMax = ends.reduce((latest, { end }) => Math.max(latest, end.time), 0)
   const heading = ['', 'kind', 'made', 'revisions', 'copied']
   return [...table([heading, ...rows], [0, 4]), `up to ${timeText(timeMax) ?? 'the beginning'}`]
 }

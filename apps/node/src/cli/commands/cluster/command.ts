@@ -74,7 +74,7 @@ export const clusterCommand: Command = {
       value: 'N',
       min: 1,
       max: 7,
-      help: '`rebalance`: raise the number of copies of each shard, and split nothing.',
+      help: '`rebalance`: set the number of copies of each shard, and split nothing. It can fall only after a recovery, to the copies that are left.',
     },
     { name: 'cancel', kind: 'switch', help: '`split`: cancel the split in progress.' },
     { name: 'undo', kind: 'switch', help: '`drain`: allow the node to hold replicas again.' },

@@ -11,9 +11,9 @@ import {
   type PlannedSplit,
   planRebalance,
   planSplit,
-  raiseReplicas,
   requestSplit,
   type ShardLoad,
+  setReplicas,
   shardLoads,
 } from '@orbitkv/cluster'
 import { nodeErrors } from '@orbitkv/cluster/directory'
@@ -80,7 +80,7 @@ async function replicate(
 ): Promise<{ document: object; lines: string[] }> {
   if (context.args.on('dry-run'))
     throw cliErrors.flag_not_here({ flag: '--dry-run', what: 'orbit cluster rebalance --replicas' })
-  await raiseReplicas(client, replicas)
+  await setReplicas(client, replicas)
   await waitUntil(context, deadlineOf(context), async () =>
     (await clusterStatus(client)).shards.every(({ health }) => health === 'healthy' || health === 'standby'),
   )
