@@ -62,6 +62,7 @@ export { threadDiskReads } from './thread-reads.ts'
 export { every, everyAsync } from './ticker.ts'
 export { sliceStepsMax, TimeSlice } from './time-slice.ts'
 export {
+  avoidCertificateLeak,
   type ClientCertificates,
   createTlsNetwork,
   type TlsNetwork,

@@ -131,6 +131,7 @@ class TlsListener implements Listener {
       requestCert: clients !== 'none',
       rejectUnauthorized: clients === 'required',
     })
+    if (clients !== 'none') avoidCertificateLeak(server)
     server.on('secureConnection', (socket) => this.#secured(socket, clients))
     server.on('tlsClientError', (error, socket) => {
       this.#onFailure(remoteOf(socket), reasonOf(error))
@@ -191,6 +192,26 @@ class TlsListener implements Listener {
       socket.destroy()
     } else this.#onConnection(new PublicConnection(socket))
   }
+}
+
+interface TlsHandle {
+  getPeerCertificate(isDetailed: boolean): object | undefined
+  getPeerX509Certificate(): unknown
+}
+
+/**
+ * After each handshake, a server of Node 24.21 checks with `getPeerX509Certificate` that the client has a certificate, and that
+ * call never frees it. This answers the check with the older call, which does. Only `keylog` shows a socket that early.
+ */
+export function avoidCertificateLeak(server: tls.Server): void {
+  server.on('keylog', (_, socket) => {
+    const handle = (socket as unknown as { _handle: TlsHandle | null })._handle
+    if (handle !== null) handle.getPeerX509Certificate = hasPeerCertificate
+  })
+}
+
+function hasPeerCertificate(this: TlsHandle): boolean {
+  return Object.keys(this.getPeerCertificate(false) ?? {}).length > 0
 }
 
 function connect({ host, port }: Address, options: TlsOptions): Promise<Connection> {
