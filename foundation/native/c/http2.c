@@ -498,6 +498,26 @@ static napi_value go_away(napi_env env, napi_callback_info info) {
   return note_result(session, nghttp2.submit_goaway(session->library, 0, last, (uint32_t)code, NULL, 0));
 }
 
+static napi_value announce_end(napi_env env, napi_callback_info info) {
+  napi_value value;
+  struct session *session = read_call(env, info, 1, &value);
+  if (session == NULL || session->has_failed) return NULL;
+  return note_result(session, nghttp2.submit_shutdown_notice(session->library));
+}
+
+static napi_value ping(napi_env env, napi_callback_info info) {
+  napi_value value;
+  struct session *session = read_call(env, info, 1, &value);
+  if (session == NULL || session->has_failed) return NULL;
+  return note_result(session, nghttp2.submit_ping(session->library, 0, NULL));
+}
+
+static napi_value window_bytes(napi_env env, napi_callback_info info) {
+  napi_value value;
+  struct session *session = read_call(env, info, 1, &value);
+  return session == NULL ? NULL : number_value(env, nghttp2.session_get_remote_window_size(session->library));
+}
+
 napi_value load_http2(napi_env env, napi_callback_info info) {
   (void)info;
   const napi_property_descriptor properties[] = {
@@ -511,6 +531,9 @@ napi_value load_http2(napi_env env, napi_callback_info info) {
       FUNCTION("consume", consume),
       FUNCTION("reset", reset),
       FUNCTION("goAway", go_away),
+      FUNCTION("announceEnd", announce_end),
+      FUNCTION("ping", ping),
+      FUNCTION("windowBytes", window_bytes),
   };
   napi_value functions;
   if (!nghttp2_ready() || napi_create_object(env, &functions) != napi_ok) return NULL;

@@ -93,6 +93,9 @@ typedef int h2_send_data(struct h2_session *, struct h2_frame *, const uint8_t *
   each(void *, session_get_stream_user_data, (struct h2_session *, int32_t))                                        \
   each(int, session_set_stream_user_data, (struct h2_session *, int32_t, void *))                                   \
   each(int32_t, session_get_last_proc_stream_id, (struct h2_session *))                                             \
+  each(int32_t, session_get_remote_window_size, (struct h2_session *))                                              \
+  each(int, submit_shutdown_notice, (struct h2_session *))                                                          \
+  each(int, submit_ping, (struct h2_session *, uint8_t, const uint8_t *))                                           \
   each(int, submit_settings, (struct h2_session *, uint8_t, const struct h2_setting *, size_t))                     \
   each(int32_t, submit_headers,                                                                                     \
        (struct h2_session *, uint8_t, int32_t, const void *, const struct h2_field *, size_t, void *))              \

@@ -69,6 +69,12 @@ export interface Http2Binding {
   reset(session: number, stream: number, code: number): void
   /** Queues GOAWAY, which names the last stream that has been received. */
   goAway(session: number, code: number): void
+  /** Queues the GOAWAY that only tells the client to open no more streams. Those that are on their way are still received. */
+  announceEnd(session: number): void
+  /** Queues a PING, which overtakes the other queued frames. */
+  ping(session: number): void
+  /** How much data the client's window for the whole connection still admits. */
+  windowBytes(session: number): number
 }
 
 /** Whether c/nghttp2.h describes this version of the library. 1.61 was the first to limit CONTINUATION frames. */

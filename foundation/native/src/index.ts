@@ -259,5 +259,7 @@ export const nativeProblem: string | undefined = loaded.problem
 
 /** The addon's HTTP/2 functions. Undefined without the addon, or if Node does not export a supported nghttp2. */
 export function nativeHttp2(): Http2Binding | undefined {
-  return isSupportedNghttp2(process.versions['nghttp2']) ? native?.loadHttp2?.() : undefined
+  const binding = isSupportedNghttp2(process.versions['nghttp2']) ? native?.loadHttp2?.() : undefined
+  if (binding === undefined || typeof binding.windowBytes === 'function') return binding
+  throw new Error('the built addon is from another version (it lacks windowBytes); run build.mjs of @orbitkv/native')
 }

@@ -13,7 +13,7 @@ export interface StreamListener {
   onEnd(): void
   /** `unsentBytes` has fallen. */
   onSent(): void
-  /** `unsentBytes` has fallen to zero. This may be left out for a backlog of under 64 KiB. */
+  /** `unsentBytes` has fallen to zero. */
   onDrain(): void
   /** The last event, which HTTP/1 may repeat. The response has been sent, or the stream was reset or lost its connection. */
   onClose(): void
@@ -26,6 +26,8 @@ export interface CallStream {
   readonly unsentBytes: number
   /** The error code with which it was reset, if any. It means nothing once the socket has been destroyed. */
   readonly resetCode?: number | undefined
+  /** Whether its unsent bytes wait for those of other streams, and not for the client to read this one. */
+  readonly awaitsTurn?: boolean
   /** A header of the request, including `:method` and `:path`. */
   header(name: string): string | undefined
   /** Must be called at once, and only once. */
@@ -49,9 +51,15 @@ export interface CallStream {
 export type StreamHandler = (stream: CallStream) => void
 
 export interface Http2Connection {
-  /** Refuses new streams, and closes the connection once the open ones have closed. */
-  close(): void
+  /**
+   * Sends the two GOAWAY frames of RFC 9113, section 6.8. The first tells the client to open no more streams. The second follows
+   * after a round trip, and refuses later ones. Resolves then. The connection closes once the open streams have closed.
+   */
+  drain(): Promise<void>
 }
+
+/** How long `drain` waits for the client to answer its PING. */
+export const roundTripMsMax = 500
 
 /** The error codes of RFC 9113 that the server sends. */
 export const http2Codes = { none: 0, protocol: 1, internal: 2, refused: 7, cancel: 8, excessiveLoad: 11 } as const

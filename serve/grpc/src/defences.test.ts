@@ -287,17 +287,32 @@ for (const http2 of ['node', 'native'] as const) {
       )
     })
 
-    test('a closing server sends GOAWAY, and finishes the calls that came before it', async (t) => {
-      const { open, server, gate } = await start(t, http2)
+    test('a closing server sends two GOAWAY frames, and finishes the calls that came before the second', async (t) => {
+      const { open, server, gate, clock } = await start(t, http2)
       const raw = await open()
       raw.send(request(1, '/late'), data(1, hello))
       await raw.roundTrip()
       const closed = server.close()
-      assert.deepEqual((await raw.take(types.goAway)).payload, Buffer.concat([word(1), word(http2Codes.none)]))
-      raw.send(request(3, '/echo'), data(3, hello))
+      const { payload } = await raw.take(types.ping)
+      assert.equal(raw.frames.filter(({ type }) => type === types.goAway).length, 1)
+      assert.deepEqual(
+        (await raw.take(types.goAway)).payload,
+        Buffer.concat([word(2 ** 31 - 1), word(http2Codes.none)]),
+      )
+      raw.send(request(3, '/echo'), data(3, hello), http2Frame(types.ping, flags.ack, 0, payload))
+      const last = await raw.take(types.goAway)
+      raw.send(request(5, '/echo'), data(5, hello))
       gate.resolve()
-      await Promise.all([raw.take(types.data, 1), raw.closed, closed])
-      assert.ok(!raw.frames.some(({ type, stream }) => type === types.data && stream === 3))
+      await Promise.all([raw.take(types.data, 1), raw.closed])
+      clock.advance(1000)
+      await closed
+      // node:http2 ignores a stream that follows any GOAWAY. The client learns that it has not run, and sends it again.
+      const served = http2 === 'native' ? [3] : []
+      assert.deepEqual(last.payload, Buffer.concat([word(served[0] ?? 1), word(http2Codes.none)]))
+      assert.deepEqual(
+        raw.frames.flatMap(({ type, stream }) => (type === types.data ? stream : [])),
+        served,
+      )
     })
   })
 }

@@ -9,6 +9,7 @@ import { GrpcError, status } from './status.ts'
 
 const prefixBytes = 5
 const emptyPrefix = Buffer.alloc(prefixBytes)
+const noBytes = Buffer.alloc(0)
 
 export function frame<Value>(type: Message<Value>, value: Init<Value> | Encoded): Buffer {
   const framed =
@@ -39,54 +40,63 @@ export class FrameReader<Value> {
   readonly #onBuffered: (bytes: number) => void
   readonly #incomplete = new GrowingBuffer()
   #neededBytes = prefixBytes
+  #rest: Buffer = noBytes
 
-  /** `onBuffered` is told how many bytes wait for the rest of their message, and may throw to refuse them. */
+  /** `onBuffered` is told how many bytes wait for the rest of their message or were inflated, and may throw to refuse them. */
   constructor(type: Message<Value>, messageBytesMax: number, onBuffered: (bytes: number) => void = () => {}) {
     this.#onBuffered = onBuffered
     this.#type = type
     this.#messageBytesMax = messageBytesMax
   }
 
-  /** Returns the messages that this chunk completes. Throws a GrpcError. */
+  /** Returns all the messages that this chunk completes. Throws a GrpcError. */
   push(chunk: Buffer): Value[] {
+    const messages: Value[] = []
+    for (let message = this.next(chunk); message !== undefined; message = this.next()) messages.push(message)
+    return messages
+  }
+
+  /**
+   * Like `push`, for one message at a time, since a small chunk can inflate to many large ones. Without a chunk it goes on in the
+   * last one. A message counts as buffered until the next call.
+   */
+  next(chunk?: Buffer): Value | undefined {
+    this.#rest = chunk ?? this.#rest
     try {
-      const messages = this.#split(chunk)
-      this.#onBuffered(this.#incomplete.length)
-      return messages
+      return this.#split()
     } catch (error) {
       // The peer may keep the failed stream, and so this reader, open.
       this.#incomplete.take()
+      this.#rest = noBytes
       throw error
     }
   }
 
-  #split(chunk: Buffer): Value[] {
-    const messages: Value[] = []
-    let bytes = chunk
+  #split(): Value | undefined {
+    let bytes = this.#rest
+    this.#rest = noBytes
     if (this.#incomplete.length > 0) {
-      this.#incomplete.append(chunk, this.#neededBytes)
-      if (this.#incomplete.length < this.#neededBytes) return messages
+      this.#incomplete.append(bytes, this.#neededBytes)
+      if (this.#incomplete.length < this.#neededBytes) return void this.#onBuffered(this.#incomplete.length)
       bytes = this.#incomplete.take()
     }
-    let offset = 0
-    for (;;) {
-      this.#neededBytes = prefixBytes + (bytes.length - offset < prefixBytes ? 0 : this.#lengthAt(bytes, offset))
-      const end = offset + this.#neededBytes
-      if (end > bytes.length) break
-      messages.push(this.#decode(bytes.subarray(offset + prefixBytes, end), bytes[offset] !== 0))
-      offset = end
+    this.#neededBytes = prefixBytes + (bytes.length < prefixBytes ? 0 : this.#lengthOf(bytes))
+    if (bytes.length < this.#neededBytes) {
+      if (bytes.length > 0) this.#incomplete.append(bytes, this.#neededBytes)
+      return void this.#onBuffered(bytes.length)
     }
-    if (offset < bytes.length) this.#incomplete.append(bytes.subarray(offset), this.#neededBytes)
-    return messages
+    if (bytes.length > this.#neededBytes) this.#rest = bytes.subarray(this.#neededBytes)
+    return this.#decode(bytes.subarray(prefixBytes, this.#neededBytes), bytes[0] !== 0)
   }
 
   async *read(chunks: AsyncIterable<Buffer>): AsyncGenerator<Value> {
-    for await (const chunk of chunks) yield* this.push(chunk)
+    for await (const chunk of chunks)
+      for (let message = this.next(chunk); message !== undefined; message = this.next()) yield message
     if (this.#incomplete.length > 0) throw new GrpcError(status.internal, 'unexpected EOF')
   }
 
-  #lengthAt(bytes: Buffer, offset: number): number {
-    const length = bytes.readUInt32BE(offset + 1)
+  #lengthOf(bytes: Buffer): number {
+    const length = bytes.readUInt32BE(1)
     if (length <= this.#messageBytesMax) return length
     const text = `grpc: received message larger than max (${length} vs. ${this.#messageBytesMax})`
     throw new GrpcError(status.resourceExhausted, text)
@@ -97,9 +107,15 @@ export class FrameReader<Value> {
       throw new GrpcError(status.internal, 'grpc: compressed flag set with identity or empty encoding')
     }
     try {
-      return this.#type.decode(isCompressed ? gunzipSync(bytes, { maxOutputLength: this.#messageBytesMax }) : bytes)
+      const message = isCompressed ? gunzipSync(bytes, { maxOutputLength: this.#messageBytesMax }) : bytes
+      this.#onBuffered(isCompressed ? message.length : 0)
+      return this.#type.decode(message)
     } catch (error) {
       if (error instanceof GrpcError) throw error
+      if ((error as NodeJS.ErrnoException).code === 'ERR_BUFFER_TOO_LARGE') {
+        const text = `grpc: received message after decompression larger than max (${this.#messageBytesMax})`
+        throw new GrpcError(status.resourceExhausted, text)
+      }
       throw new GrpcError(status.internal, `grpc: error unmarshalling message: ${(error as Error).message}`)
     }
   }

@@ -166,7 +166,7 @@ async function fuzzConnection(binding: Http2Binding, random: Random, reached: Re
   for (let steps = random.below(40); steps > 0 && connection.isOpen; steps--) {
     for (const read of readsOf(random, next())) socket.push(read)
     for (let count = random.below(6); count > 0; count--) act()
-    if (random.chance(80)) connection.close()
+    if (random.chance(80)) void connection.drain()
     await realClock.turn()
     if (random.chance(2)) blocked?.()
   }

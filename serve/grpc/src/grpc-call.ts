@@ -53,7 +53,7 @@ export class GrpcCall extends ServerCall {
   async #receiveUnary(route: UnaryRoute, reader: FrameReader<unknown>, chunk: Buffer): Promise<void> {
     try {
       this.observer?.received(chunk.length)
-      const request = reader.push(chunk)[0]
+      const request = reader.next(chunk)
       if (request === undefined) return
       this.phase = 'running'
       const response = await route.handle(request, this)

@@ -8,14 +8,16 @@
  * 2. Every gap in the output is filled before any listener runs, so no byte of another connection is ever sent.
  * 3. While the socket has not taken a write, nothing is read and no frame is made. That bounds what nghttp2 queues.
  * 4. Every stream is closed before the session is.
+ * 5. Streams take turns, although nghttp2 serves the oldest first. Each offers one frame in a round, and the next round begins
+ *    only when every offer has been sent or waits for its own stream's window.
  */
 
 import type { Socket } from 'node:net'
 import type { ClientEntry } from '@orbitkv/access'
 import { KiB } from '@orbitkv/base'
 import { type Http2Binding, http2Event, http2Outcome } from '@orbitkv/native'
-import type { Clock } from '@orbitkv/runtime'
-import { type Http2Connection, http2Codes, http2Limits, type StreamHandler } from './call-stream.ts'
+import { awaited, type Clock } from '@orbitkv/runtime'
+import { type Http2Connection, http2Codes, http2Limits, roundTripMsMax, type StreamHandler } from './call-stream.ts'
 import { NativeStream, type StreamOwner } from './native-stream.ts'
 import { SlotTable } from './slot-table.ts'
 
@@ -48,13 +50,20 @@ export class NativeConnection implements Http2Connection, StreamOwner {
   readonly binding: Http2Binding
   /** -1 once it has been freed. */
   session: number
+  round = 0
   readonly #socket: Socket
   readonly #client: ClientEntry
   readonly #clock: Clock
   readonly #serve: StreamHandler
   readonly #streams = new SlotTable<NativeStream>()
   readonly #slotsById = new Map<number, number>()
+  /** The streams that wait for the next round. */
   #awake: NativeStream[] = []
+  /** The streams that have only their end to send, which needs no window. */
+  #ending: NativeStream[] = []
+  #isRoundOver = true
+  /** Set from the first GOAWAY of `drain`. The PING must follow that frame, so it is queued once that has been sent. */
+  #draining: { hasPinged: boolean; readonly end: () => void } | undefined
   #lastStreamId = 0
   /** The start of a header block that spans reads. */
   #partialHeaders: { readonly id: number; readonly text: string } | undefined
@@ -85,7 +94,22 @@ export class NativeConnection implements Http2Connection, StreamOwner {
     return this.session >= 0 && !this.#socket.destroyed
   }
 
-  close(): void {
+  drain(): Promise<void> {
+    if (this.#state !== 'open' || !this.isOpen) return Promise.resolve()
+    return new Promise((resolve) => {
+      const end = (): void => {
+        timer.cancel()
+        this.#close()
+        resolve()
+      }
+      const timer = this.#clock.after(roundTripMsMax, end, awaited)
+      this.#draining = { hasPinged: false, end }
+      this.binding.announceEnd(this.session)
+      this.wake()
+    })
+  }
+
+  #close(): void {
     if (this.#state !== 'open' || !this.isOpen) return
     this.#state = 'closing'
     this.binding.goAway(this.session, http2Codes.none)
@@ -99,7 +123,8 @@ export class NativeConnection implements Http2Connection, StreamOwner {
   wake(stream?: NativeStream): void {
     if (stream?.isAwake === false) {
       stream.isAwake = true
-      this.#awake.push(stream)
+      const queue = stream.unsentBytes > 0 ? this.#awake : this.#ending
+      queue.push(stream)
     }
     if (this.#isFlushDue) return
     this.#isFlushDue = true
@@ -111,7 +136,7 @@ export class NativeConnection implements Http2Connection, StreamOwner {
     this.#streams.delete(this.#slotsById.get(stream.id)!)
     this.#slotsById.delete(stream.id)
     if (stream.heldBytes > 0) this.#client.holdInput(-stream.heldBytes)
-    if (this.#client.isRefused) this.close()
+    if (this.#client.isRefused) this.#close()
   }
 
   #streamOf(id: number): NativeStream | undefined {
@@ -157,8 +182,8 @@ export class NativeConnection implements Http2Connection, StreamOwner {
         if (++this.#invalidFrames > http2Limits.invalidFramesMax) this.#break(http2Codes.excessiveLoad)
         break
       case http2Event.pingAck:
-        // The server sends no PING.
-        this.#break(http2Codes.protocol)
+        if (this.#draining?.hasPinged) this.#draining.end()
+        else this.#break(http2Codes.protocol)
         break
       case http2Event.goAway:
         if (start !== http2Codes.none) this.#break(http2Codes.none)
@@ -171,7 +196,7 @@ export class NativeConnection implements Http2Connection, StreamOwner {
     if (this.#isLeaving) return
     this.#isLeaving = true
     // The rest of this turn's reads come first.
-    setImmediate(() => this.close())
+    setImmediate(() => this.#close())
   }
 
   #keepPartialHeaders(id: number, block: string): void {
@@ -224,21 +249,36 @@ export class NativeConnection implements Http2Connection, StreamOwner {
   #flush(): void {
     let length = 0
     while (this.isOpen && this.#blockedBytes === 0) {
-      const awake = this.#awake
-      this.#awake = []
-      for (const stream of awake) stream.submit()
+      this.#submit()
       const outcome = this.binding.send(this.session, length, output, events)
       if (outcome === http2Outcome.failed) return void this.#socket.destroy()
       length = events[1]!
       // An event can make a stream submit more: its trailers, for one.
       const hasEvents = events[0]! > 0
+      this.#isRoundOver = outcome === http2Outcome.done && this.binding.windowBytes(this.session) > 0
       if (hasEvents) this.#onSent()
-      if (outcome === http2Outcome.done && hasEvents) continue
+      const hasMore = hasEvents || (this.#isRoundOver && this.#awake.length > 0)
+      if (outcome === http2Outcome.done && (hasMore || this.#pings())) continue
       if (length > 0 && this.isOpen) this.#write(length)
       length = 0
       if (outcome === http2Outcome.over) this.#finish()
       if (outcome !== http2Outcome.more) return
     }
+  }
+
+  #submit(): void {
+    if (this.#ending.length > 0) for (const stream of this.#ending.splice(0)) stream.submit()
+    if (!this.#isRoundOver || this.#awake.length === 0) return
+    this.round++
+    for (const stream of this.#awake.splice(0)) stream.submit()
+  }
+
+  /** Queues the PING of `drain` if that is due, and returns true if so. */
+  #pings(): boolean {
+    if (this.#draining?.hasPinged !== false) return false
+    this.#draining.hasPinged = true
+    this.binding.ping(this.session)
+    return true
   }
 
   #onSent(): void {
@@ -291,9 +331,11 @@ export class NativeConnection implements Http2Connection, StreamOwner {
     if (session < 0) return
     for (const stream of this.#streams) stream.onClosed()
     this.#awake = []
+    this.#ending = []
     this.#takePartialHeaders(0)
     this.session = -1
     this.binding.close(session)
+    this.#draining?.end()
   }
 }
 

@@ -5,7 +5,7 @@
  * chunk is left, because they would overtake it. A closed stream holds nothing and never calls the addon.
  */
 
-import { assert, KiB, MiB } from '@orbitkv/base'
+import { assert, KiB } from '@orbitkv/base'
 import type { Http2Binding } from '@orbitkv/native'
 import { type CallStream, type Fields, http2Codes, type StreamListener } from './call-stream.ts'
 
@@ -14,9 +14,11 @@ export interface StreamOwner {
   readonly binding: Http2Binding
   readonly session: number
   readonly isOpen: boolean
+  /** The number of the round in which streams now take turns. */
+  readonly round: number
   /** The present time, as the value of a `date` header. */
   date(): string
-  /** Schedules a write to the socket, and calls the stream's `submit` before it. */
+  /** Schedules a write to the socket, and a call of the stream's `submit` in its turn. */
   wake(stream?: NativeStream): void
   forget(stream: NativeStream): void
 }
@@ -29,8 +31,8 @@ const singleValued = new Set(
 )
 /** nghttp2 reopens a window only once half of it has been read, so it need not hear of less than this. */
 const creditBytesMin = 64 * KiB
-/** Streams that share a connection take turns at least this often. */
-const offerBytesMax = MiB
+/** A stream's turn is one frame. */
+const offerBytesMax = 16 * KiB
 const encodedFields = new WeakMap<Fields, Buffer>()
 
 export class NativeStream implements CallStream {
@@ -54,6 +56,7 @@ export class NativeStream implements CallStream {
   #chunkIndex = 0
   #chunkOffset = 0
   #offeredBytes = 0
+  #offerRound = 0
   /** Bytes that have arrived, and for which the client's window has not been reopened. */
   #creditBytes = 0
   #isPaused = false
@@ -68,6 +71,10 @@ export class NativeStream implements CallStream {
 
   get isOpen(): boolean {
     return this.#state === 'open' && this.#owner.isOpen
+  }
+
+  get awaitsTurn(): boolean {
+    return this.unsentBytes > 0 && (this.#offeredBytes === 0 || this.#offerRound === this.#owner.round)
   }
 
   header(name: string): string | undefined {
@@ -140,6 +147,7 @@ export class NativeStream implements CallStream {
     } else if (length > 0) binding.offer(session, this.id, length, 0)
     else if (isEnding) this.#submitFields(encodeOnce(this.#trailers as Fields), true)
     this.#offeredBytes = length
+    this.#offerRound = this.#owner.round
   }
 
   /** For the connection: moves the next unsent bytes into `output[start, end)`. */

@@ -11,9 +11,11 @@ import {
   type Http2Connection,
   http2Codes,
   http2Limits,
+  roundTripMsMax,
   type StreamHandler,
   type StreamListener,
 } from './call-stream.ts'
+import { PieceWriter, pieceBytesMax } from './piece-writer.ts'
 import type { Origin } from './server-call.ts'
 
 const http2Options = {
@@ -25,6 +27,9 @@ const http2Options = {
   maxSessionInvalidFrames: http2Limits.invalidFramesMax,
   maxSessionRejectedStreams: http2Limits.refusedStreamsMax,
 }
+/** Such a backlog need not wait for a round. */
+const shortReplyBytesMax = 1024
+const streamIdMax = 2 ** 31 - 1
 const withTrailers = { waitForTrailers: true, sendDate: false }
 
 /** A broken connection or stream also closes, and that ends its calls. */
@@ -41,19 +46,44 @@ export function serveNodeHttp2(socket: Socket, origin: Origin, clock: Clock, ser
     stream.on('close', () => origin.client.isRefused && close())
   })
   session.setLocalWindowSize(http2Limits.connectionWindowBytes)
-  return { close }
+  const drain = async (): Promise<void> => {
+    if (session.closed || session.destroyed) return
+    session.goaway(http2Codes.none, streamIdMax)
+    // A PING overtakes the frames that are queued.
+    await clock.turn()
+    const answered = Promise.withResolvers<unknown>()
+    const timer = clock.after(roundTripMsMax, () => answered.resolve(undefined))
+    if (!session.destroyed) session.ping(answered.resolve)
+    await answered.promise
+    timer.cancel()
+    close()
+  }
+  return { drain }
 }
 
 class NodeHttp2Stream implements CallStream {
   readonly #stream: ServerHttp2Stream
   readonly #headers: IncomingHttpHeaders
   readonly #clock: Clock
-  #onSent = ignore
+  readonly #writer: PieceWriter
 
   constructor(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, clock: Clock) {
     this.#stream = stream.on('error', ignore)
     this.#headers = headers
     this.#clock = clock
+    this.#writer = new PieceWriter(stream, () => this.#nextPieceBytes())
+  }
+
+  /**
+   * nghttp2 serves the oldest stream first. While the connection's window is closed, younger streams may not have had their turn,
+   * so this one offers a single byte. That leaves them the next window, and tells this stream when it has opened.
+   */
+  #nextPieceBytes(): number {
+    return this.unsentBytes > shortReplyBytesMax && this.awaitsTurn ? 1 : pieceBytesMax
+  }
+
+  get awaitsTurn(): boolean {
+    return this.unsentBytes > 0 && this.#stream.session?.state.remoteWindowSize === 0
   }
 
   get isOpen(): boolean {
@@ -65,7 +95,7 @@ class NodeHttp2Stream implements CallStream {
   }
 
   get unsentBytes(): number {
-    return this.#stream.writableLength
+    return this.#writer.unsentBytes
   }
 
   get resetCode(): number | undefined {
@@ -78,10 +108,9 @@ class NodeHttp2Stream implements CallStream {
 
   listen(listener: StreamListener): void {
     const stream = this.#stream
-    this.#onSent = () => listener.onSent()
+    this.#writer.listener = listener
     stream.on('data', (chunk: Buffer) => listener.onData(chunk))
     stream.on('end', () => stream.aborted || listener.onEnd())
-    stream.on('drain', () => listener.onDrain())
     stream.on('close', () => listener.onClose())
     // A reset stream closes only once its input is consumed, and the handler may have stopped reading.
     stream.on('aborted', () => stream.isPaused() && stream.destroy())
@@ -101,7 +130,7 @@ class NodeHttp2Stream implements CallStream {
 
   write(chunk: Uint8Array | string): void {
     // The response to a HEAD request has ended from the start.
-    if (!this.#stream.writableEnded) this.#stream.write(chunk, this.#onSent)
+    if (!this.#stream.writableEnded) this.#writer.write(chunk)
   }
 
   end(trailers?: Fields, last?: Uint8Array): void {
@@ -110,12 +139,13 @@ class NodeHttp2Stream implements CallStream {
     if (!stream.headersSent) {
       stream.respond({ ':status': 200, ...trailers }, { endStream: true })
       this.#stopRequest()
-    } else if (!stream.writableEnded) {
+    } else if (!stream.writableEnded && !this.#writer.isEnded) {
       stream.on('wantTrailers', () => {
         stream.sendTrailers(trailers ?? {})
         this.#stopRequest()
       })
-      stream.end(last)
+      if (last !== undefined) this.#writer.write(last)
+      this.#writer.end(() => stream.end())
     }
   }
 
@@ -140,12 +170,13 @@ export class Http1Stream implements CallStream {
   readonly #request: IncomingMessage
   readonly #response: ServerResponse
   readonly #origin: Origin
-  #onSent = ignore
+  readonly #writer: PieceWriter
 
   constructor(request: IncomingMessage, response: ServerResponse, origin: Origin) {
     this.#request = request
     this.#response = response
     this.#origin = origin
+    this.#writer = new PieceWriter(response)
   }
 
   get isOpen(): boolean {
@@ -157,7 +188,7 @@ export class Http1Stream implements CallStream {
   }
 
   get unsentBytes(): number {
-    return this.#response.writableLength
+    return this.#writer.unsentBytes
   }
 
   header(name: string): string | undefined {
@@ -166,11 +197,11 @@ export class Http1Stream implements CallStream {
   }
 
   listen(listener: StreamListener): void {
-    this.#onSent = () => listener.onSent()
+    this.#writer.listener = listener
     this.#request.on('data', (chunk: Buffer) => listener.onData(chunk)).on('end', () => listener.onEnd())
     // A pipelined response that still waits for its turn is not told that its connection has closed.
     this.#request.on('error', () => listener.onClose())
-    this.#response.on('drain', () => listener.onDrain()).on('close', () => listener.onClose())
+    this.#response.on('close', () => listener.onClose())
   }
 
   pause(): void {
@@ -187,11 +218,11 @@ export class Http1Stream implements CallStream {
   }
 
   write(chunk: Uint8Array | string): void {
-    this.#response.write(chunk, this.#onSent)
+    this.#writer.write(chunk)
   }
 
   end(): void {
-    this.#response.end()
+    this.#writer.end(() => this.#response.end())
   }
 
   reset(): void {

@@ -20,7 +20,9 @@ export interface Method<Request, Response> {
 /** One object for all calls of an HTTP/2 connection. */
 export interface Peer {
   readonly address: string
-  /** The common name of a verified client certificate. */
+  /** Whether the client has shown a certificate of a trusted authority. */
+  readonly isVerified?: boolean
+  /** The common name of that certificate, if it has one. */
   readonly certificateName: string | undefined
   /** The server's address on this connection. */
   readonly localAddress?: string | undefined

@@ -19,6 +19,8 @@ export interface Origin {
   readonly client: ClientEntry
   /** The server's calls, of all connections, whose streams are open. */
   readonly calls: SlotTable<ServerCall>
+  /** The number of times that the client has taken output, of any call. */
+  sends: number
 }
 
 const timeoutUnitsMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 }
@@ -43,9 +45,8 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
   protected phase: 'receiving' | 'running' | 'ended' = 'receiving'
   protected readonly stream: CallStream
   pagedBytesSent = 0
-  readonly #calls: SlotTable<ServerCall>
   readonly #slot: number
-  readonly #socket: Socket
+  readonly #origin: Origin
   #job: Job | undefined
   /** Created on demand: most calls never need it. */
   #controller: AbortController | undefined
@@ -57,6 +58,7 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
   #isRequestComplete = false
   #wakeReader: (() => void) | undefined
   #wasWaiting = false
+  #sendsAtCheck = 0
   #inputBytes = 0
   #outputBytes = 0
   #isClosed = false
@@ -65,14 +67,13 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
   #deadlineMs: number | undefined
   #deadlineTimer: Timer | undefined
 
-  constructor({ socket, peer, client, calls }: Origin, stream: CallStream, clock: Clock) {
-    this.peer = peer
-    this.client = client
+  constructor(origin: Origin, stream: CallStream, clock: Clock) {
+    this.peer = origin.peer
+    this.client = origin.client
     this.stream = stream
     this.clock = clock
-    this.#socket = socket
-    this.#calls = calls
-    this.#slot = calls.add(this)
+    this.#origin = origin
+    this.#slot = origin.calls.add(this)
     stream.listen(this)
   }
 
@@ -137,22 +138,23 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
   }
 
   onSent(): void {
+    this.#origin.sends++
+    this.#wasWaiting = false
     this.holdOutput()
   }
 
   onDrain(): void {
     if (this.#draining === undefined) return
     this.#draining = undefined
-    this.#wasWaiting = false
     this.#endDraining?.()
   }
 
   onClose(): void {
     if (this.#isClosed) return
-    this.#calls.delete(this.#slot)
+    this.#origin.calls.delete(this.#slot)
     this.#isClosed = true
     this.#isAbandoned = this.phase !== 'ended'
-    if (this.#isAbandoned && !this.#socket.destroyed && this.stream.resetCode) this.job.abandon()
+    if (this.#isAbandoned && !this.#origin.socket.destroyed && this.stream.resetCode) this.job.abandon()
     this.holdOutput()
     this.markEnded()
   }
@@ -252,11 +254,14 @@ export abstract class ServerCall implements StreamCall<unknown>, StreamListener 
     if (this.#controller?.signal.aborted === false) this.#controller.abort(cancelled())
   }
 
-  /** Resets a call that is waiting for its client now, and was at the previous check. */
+  /** Resets a call that has waited for its client since the previous check, in which time that client has taken nothing of it. */
   checkStall(): void {
-    const isWaiting = this.phase !== 'running' || this.isFull
-    if (isWaiting && this.#wasWaiting) this.stream.reset(http2Codes.internal)
+    const { sends } = this.#origin
+    const isWaiting = this.phase !== 'running' || this.isFull || this.#draining !== undefined
+    const isBehindOthers = sends !== this.#sendsAtCheck && this.stream.awaitsTurn === true
+    if (isWaiting && this.#wasWaiting && !isBehindOthers) this.stream.reset(http2Codes.internal)
     this.#wasWaiting = isWaiting
+    this.#sendsAtCheck = sends
   }
 }
 

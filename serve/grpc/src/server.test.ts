@@ -89,7 +89,7 @@ test('a bad request gets a status, and its connection keeps working', async (t) 
     [framed(Buffer.of(10, 9, 65)), status.internal, /out of range/],
     [framed(Buffer.of(8, 1)), status.internal, /wrong wire type/],
     [frame(Tree, nest(400)), status.internal, /nested more than/],
-    [framed(gzipSync(Buffer.alloc(100_000)), 1), status.internal, /larger than/],
+    [framed(gzipSync(Buffer.alloc(100_000)), 1), status.resourceExhausted, /after decompression larger than/],
   ] as const
   for (const name of ['echo', 'chat']) {
     for (const [body, code, text] of cases) {

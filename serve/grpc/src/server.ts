@@ -5,8 +5,15 @@ import net, { type AddressInfo, type Socket } from 'node:net'
 import tls from 'node:tls'
 import { type ClientProtocol, ClientTable } from '@orbitkv/access'
 import { type Http2Binding, nativeHttp2 } from '@orbitkv/native'
-import { AcceptGate, type Clock, networkErrors, type Timer, type TlsOptions } from '@orbitkv/runtime'
-import type { CallStream, Http2Connection } from './call-stream.ts'
+import {
+  AcceptGate,
+  avoidCertificateLeak,
+  type Clock,
+  networkErrors,
+  type Timer,
+  type TlsOptions,
+} from '@orbitkv/runtime'
+import type { CallStream, Fields, Http2Connection } from './call-stream.ts'
 import { GrpcCall } from './grpc-call.ts'
 import { JsonCall } from './json-call.ts'
 import { NativeConnection } from './native-connection.ts'
@@ -46,7 +53,7 @@ export interface GrpcServerOptions {
   readonly tls?: TlsOptions | undefined
   /** The largest request message. A JSON body may be twice as large. Default: 4 MiB. */
   readonly messageBytesMax?: number
-  /** A call that waits for its client is reset after one to two such periods. Default: a minute. */
+  /** A call whose client takes nothing is reset after one to two such periods. Default: a minute. */
   readonly stallMs?: number
   /** For old etcd clients; see url-authority.ts. */
   readonly acceptsUrlAuthority?: boolean
@@ -59,6 +66,7 @@ const connectionsMax = 20_000
 const handshakeMs = 10_000
 const closeGraceMs = 1000
 const closePollMs = 100
+const grpcContentType = /^application\/grpc($|[+;])/
 
 const stopping = (): GrpcError => new GrpcError(status.unavailable, 'the server is stopping')
 
@@ -114,6 +122,7 @@ export class GrpcServer {
     }
     const accept = (socket: Socket): void => this.#detectProtocol(socket)
     this.#listener = options.tls ? tls.createServer(tlsServerOptions(options.tls), accept) : net.createServer(accept)
+    if (options.tls && options.tls.clients !== 'none') avoidCertificateLeak(this.#listener as tls.Server)
     this.#listener.maxConnections = connectionsMax
     this.#listener.on('drop', () => this.#clients.turnedAway[options.protocol ?? 'etcd']++)
     this.#listener.on('tlsClientError', (error: NodeJS.ErrnoException, socket: tls.TLSSocket) => {
@@ -169,16 +178,19 @@ export class GrpcServer {
     this.#gate?.close()
     const closed = new Promise((resolve) => this.#listener.close(resolve))
     this.#http1.close()
-    for (const connection of this.#connections) connection.close()
+    const drained = Promise.all(Array.from(this.#connections, (connection) => connection.drain()))
     for (const call of this.#calls) call.onServerClose?.(stopping())
     const disconnect = (): void => {
       const isOwed = clock.monotonic() < endMs && [...this.#calls].some((call) => call.isOwed)
       if (isOwed) timer = clock.after(closePollMs, disconnect)
       else this.#disconnect()
     }
-    let timer = clock.after(this.#calls.size === 0 ? 10 : closeGraceMs, disconnect)
+    let timer = clock.after(closeGraceMs, disconnect)
+    await Promise.race([drained, closed])
+    const idleTimer = this.#calls.size === 0 ? clock.after(10, () => this.#disconnect()) : undefined
     await closed
     timer.cancel()
+    idleTimer?.cancel()
     for (const call of this.#calls) call.markEnded()
   }
 
@@ -192,7 +204,7 @@ export class GrpcServer {
   #detectProtocol(socket: Socket): void {
     const remote = { host: socket.remoteAddress ?? '', port: socket.remotePort ?? 0 }
     const client = this.#clients.open(this.#options.protocol ?? 'etcd', remote, () => socket.destroy())
-    this.#origins.set(socket, { socket, peer: peerOf(socket), client, calls: this.#calls })
+    this.#origins.set(socket, { socket, peer: peerOf(socket), client, calls: this.#calls, sends: 0 })
     socket.on('close', () => client.close())
     const timer = this.#options.clock.after(handshakeMs, () => socket.destroy())
     const peek = (): void => {
@@ -214,7 +226,12 @@ export class GrpcServer {
   #serveHttp2(socket: Socket): void {
     const origin = this.#origins.get(socket)!
     const serve = (stream: CallStream): void => {
-      if (stream.header('content-type')?.startsWith('application/grpc')) this.#serveGrpc(origin, stream)
+      const path = stream.header(':path') ?? ''
+      const isGrpc = grpcContentType.test(stream.header('content-type') ?? '')
+      if (isGrpc && stream.header(':method') === 'POST') this.#serveGrpc(origin, stream)
+      else if (isGrpc) this.#refuse(origin, stream, 405, 'a gRPC call must be a POST', { allow: 'POST' })
+      else if (this.#routes.has(path) && !this.#jsonRoutes.has(path))
+        this.#refuse(origin, stream, 415, 'the content type of a gRPC call must be application/grpc')
       else this.#serveJson(origin, stream)
     }
     const { clock } = this.#options
@@ -225,13 +242,19 @@ export class GrpcServer {
     socket.on('close', () => this.#connections.delete(connection))
   }
 
+  #refuse(origin: Origin, stream: CallStream, httpStatus: number, text: string, headers?: Fields): void {
+    const call = new GrpcCall(origin, stream, this.#options.clock)
+    call.fail(new GrpcError(status.internal, text), { ':status': httpStatus, ...headers })
+  }
+
   #serveGrpc(origin: Origin, stream: CallStream): void {
     const call = new GrpcCall(origin, stream, this.#options.clock)
     const path = stream.header(':path')
     const route = this.#routes.get(path ?? '')
     try {
       if (route === undefined) throw new GrpcError(status.unimplemented, `unknown method ${path}`)
-      if (this.closed.aborted) throw stopping()
+      // A call that was on its way at the first GOAWAY is served, unless it would wait.
+      if (this.closed.aborted && (route.kind === 'stream' || route.method.isBlocking)) throw stopping()
       call.route = route
       call.observer = this.#options.observe?.(route, call)
       call.run(route, this.#messageBytesMax)
@@ -288,7 +311,10 @@ function tlsServerOptions({ clients }: TlsOptions): tls.TlsOptions {
 }
 
 function peerOf(socket: Socket): Peer {
-  const name = socket instanceof tls.TLSSocket && socket.authorized && socket.getPeerCertificate().subject?.CN
+  const certificate = socket instanceof tls.TLSSocket && socket.authorized ? socket.getPeerCertificate() : undefined
+  // Some versions of Node call a resumed session authorized although it never had a certificate.
+  const isVerified = certificate?.raw !== undefined
+  const name = certificate?.subject?.CN
   const certificateName = typeof name === 'string' ? name : undefined
-  return { address: socket.remoteAddress ?? '', certificateName, localAddress: socket.localAddress }
+  return { address: socket.remoteAddress ?? '', isVerified, certificateName, localAddress: socket.localAddress }
 }

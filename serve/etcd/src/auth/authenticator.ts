@@ -69,12 +69,13 @@ export class Authenticator {
     if (this.#registry.users.isIncomplete) throw failures.noLeader()
     const name = peer.certificateName
     if (!this.isRequired) {
-      if (name !== undefined || isLoopback(peer)) return Rights.unrestricted
+      if (peer.isVerified || isLoopback(peer)) return Rights.unrestricted
       const text = 'remote clients need credentials: enable authentication, or use client certificates'
       throw new Refusal(new GrpcError(status.permissionDenied, text), '', 'a remote client without credentials')
     }
     if (token) return this.#rightsOfUser(this.tokens.verify(token, startedAt))
-    if (name === undefined) throw new Refusal(failures.userEmpty(), '', 'no token and no client certificate')
+    if (name === undefined)
+      throw new Refusal(failures.userEmpty(), '', 'no token, and no client certificate with a common name')
     return this.#rightsOfUser(name)
   }
 
