@@ -23,7 +23,8 @@ ENV PATH=/opt/orbit/bin:$PATH \
 USER 1000:1000
 WORKDIR /data
 VOLUME /data
-EXPOSE 7379 7390 8080 9090
+# In a cluster, 7390 is the peer port, and Redis Cluster clients are sent to 7391.
+EXPOSE 7379 7390 7391 8080 9090
 # As process 1, Node would lose early signals and reap no orphans.
 ENTRYPOINT ["tini", "-s", "--", "orbit"]
 CMD ["serve"]

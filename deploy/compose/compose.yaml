@@ -8,6 +8,8 @@ x-node: &node
   stop_grace_period: 30s
   depends_on: [etcd, node-1]
   env_file: [backup.env]
+  # Redis Cluster clients are sent to this port, at the container's name.
+  expose: ["7391"]
   ulimits: { nofile: 65536 }
   healthcheck:
     # Podman splits the command at spaces.

@@ -239,7 +239,7 @@ test('growing values that may be too large are sent in batches, with the result 
 })
 
 test('a port that lists only the shards of one worker is named by an export and a scan', async (t) => {
-  const started = await serve(t, 'scoped', ['--workers', '2', '--shards', '2'], { ORBIT_REDIS_COMPATIBLE: 'true' })
+  const started = await serve(t, 'scoped', ['--workers', '2', '--shards', '2'])
   await importMain(server(started.port))
   assertSame(await exportOf(server(started.port)), oracle.records)
   const keys: string[] = []

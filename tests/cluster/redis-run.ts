@@ -3,7 +3,7 @@
  *
  * Clients append to lists and read them: singly, in pipelines, in scripts, and in transactions across shards with and
  * without WATCH. The history must be strictly serializable, and an error that promises no effect must have had none.
- * Even seeds set `redis.compatible`, and also run scripts that reach undeclared keys of any shard.
+ * The scripts reach undeclared keys of any shard, and MGET reads across shards. Even seeds set `redis.compatible`.
  */
 
 import assert from 'node:assert/strict'
@@ -44,7 +44,7 @@ export async function redisRun(seed: number): Promise<RunResult> {
     await Promise.all([
       injectFaults(cluster, faultMs),
       random.chance(2) && splitAtRandom(cluster),
-      ...clients.map((client) => client.runUntil(endMs, compatible)),
+      ...clients.map((client) => client.runUntil(endMs)),
     ])
     await cluster.verify()
     await clients[0].readAll()
@@ -71,7 +71,7 @@ class ListClient {
     this.#values = values
   }
 
-  async runUntil(endMs: number, hasScripts: boolean): Promise<void> {
+  async runUntil(endMs: number): Promise<void> {
     const { clock, random } = this.#cluster
     for (; clock.monotonic() < endMs; await clock.sleep(random.below(100))) {
       if (!(await this.#connect())) continue
@@ -80,7 +80,8 @@ class ListClient {
         ...(random.chance(2) && { value: ++this.#values.last }),
       }))
       const watched = Array.from({ length: random.below(3) }, () => random.pick(keys))
-      if (hasScripts && random.chance(3)) await this.#script(watched, steps)
+      if (random.chance(5)) await this.#readStrings()
+      else if (random.chance(3)) await this.#script(watched, steps)
       else await (random.chance(2) ? this.#pipeline(steps) : this.#transact(watched, steps))
     }
   }
@@ -106,6 +107,14 @@ class ListClient {
     const startedAt = this.#cluster.clock.monotonic()
     const replies = await this.#send(steps.map(commandOf))
     for (const [i, step] of steps.entries()) this.#record([step], [replies[i]], outcomeOf(replies[i]), startedAt)
+  }
+
+  async #readStrings(): Promise<void> {
+    const startedAt = this.#cluster.clock.monotonic()
+    const strings = keys.filter((key) => key.startsWith('string'))
+    const [result] = await this.#send([['MGET', ...strings]])
+    const steps = strings.map((key) => ({ key }))
+    this.#record(steps, Array.isArray(result) ? result : [], outcomeOf(result), startedAt)
   }
 
   async #script(declared: readonly string[], all: readonly Step[]): Promise<void> {

@@ -15,13 +15,14 @@ for (const shards of [3, 30]) {
       for (const name of Object.keys(wide.calls)) costs[name] = await wide.costOf(name)
     })
     const table = JSON.stringify(costs)
-    for (const { syncs, messages, sockets } of Object.values(costs))
-      assert.ok(syncs <= 3 && messages <= 64 && sockets <= 8, table)
+    // A Redis transaction is rehearsed, and MGET checks its keys in a second round: see docs/decisions/workers.md.
+    for (const [name, { syncs, messages, sockets }] of Object.entries(costs))
+      assert.ok(syncs <= 3 && messages <= (/^(MSET|MULTI)/.test(name) ? 72 : 64) && sockets <= 8, table)
     assert.ok(costs['batch of 100'].ms <= 5 * costs.put.ms, table)
     assert.partialDeepStrictEqual(costs, {
       put: { syncs: 1, logged: 1 },
       'unique put': { syncs: 1, logged: 1 },
-      'MGET of 100': { syncs: 0, messages: 4 },
+      'MGET of 100': { syncs: 0, messages: 8 },
       range: { syncs: 0, messages: 4 },
       'index look-up': { syncs: 0, messages: 4 },
     })

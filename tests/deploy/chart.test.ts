@@ -92,7 +92,7 @@ test('the policy admits the ports of the workers, and the nodes take variables a
   const { helm } = tools(temporaryFolder(t).path)
   const extra = 'extraEnv: [{ name: TZ, value: UTC }], affinity: { nodeAffinity: {} }'
   const cases = {
-    'config: { redis: { compatible: true } }': { port: 7391 },
+    'workers: 1': { port: 7391 },
     'workers: 2': { port: 7700, endPort: 7701 },
   }
   for (const [values, ports] of Object.entries(cases)) {

@@ -25,10 +25,7 @@ export interface PairedServers {
 }
 
 export async function startPairedServers(): Promise<PairedServers> {
-  const servers = [
-    await startTestServer({ missShare: 0 }),
-    await startTestWorkers({ limits: { compatible: true }, missShare: 0 }),
-  ]
+  const servers = [await startTestServer({ missShare: 0 }), await startTestWorkers({ missShare: 0 })]
   const scripts = new Set<string>()
   const differences: string[] = []
   const sockets: Socket[] = []

@@ -5,7 +5,7 @@ import { test } from 'node:test'
 import { startTestWorkers } from '@orbitkv/redis/simulation-suite'
 
 test('a script that finishes on one shard finishes on two', async (t) => {
-  const workers = await startTestWorkers({ limits: { compatible: true } })
+  const workers = await startTestWorkers()
   t.after(() => workers.close())
   const client = await workers.connect()
   const chain = "for i = 1, 200 do assert(redis.call('INCR', ARGV[1]) == i) end return 200"

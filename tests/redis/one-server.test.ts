@@ -1,6 +1,6 @@
 /**
- * With `redis.compatible`, several workers and a cluster answer as one worker does, on cold keys too. One worker is the
- * oracle, and differential.test.ts compares it with Redis.
+ * Several workers and a cluster answer as one worker does, on cold keys too. With `redis.ordered_effects`, even their messages
+ * have its order. One worker is the oracle, and one-redis.test.ts compares the default settings with Redis.
  */
 
 import assert from 'node:assert/strict'

@@ -1,4 +1,4 @@
-/** With `redis.compatible`, a plain client counts everything, and a cluster client's sum over the masters is the same. */
+/** A plain client counts everything, and a cluster client's sum over the masters is the same. */
 
 import assert from 'node:assert/strict'
 import { execFile, spawnSync } from 'node:child_process'
@@ -12,7 +12,7 @@ import { Run, startServer } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
 
 const password = 'a password for tests only'
-const env = { ORBIT_REDIS_COMPATIBLE: 'true', ORBIT_REDIS_REQUIREPASS: password }
+const env = { ORBIT_REDIS_REQUIREPASS: password }
 const python = onPath('debian-python3') ? 'debian-python3' : 'python3'
 const noRedisPy =
   spawnSync(python, ['-c', 'import redis']).status !== 0 && 'redis-py is not installed (Debian: python3-redis)'
@@ -42,6 +42,8 @@ async function assertCounts(context: TestContext, urls: readonly string[]): Prom
       assert.equal(cluster.nodes('master').length, 2)
       await assertSums(cluster.nodes('master'))
       await assertMode(cluster.nodes('master')[0], 'cluster')
+      const identityOf = async (node: Redis) => /run_id:(\w+)/.exec(await node.info('server'))![1]
+      assert.equal(new Set(await Promise.all([plain, ...cluster.nodes('master')].map(identityOf))).size, 3)
       return true
     } finally {
       cluster.disconnect()
@@ -73,6 +75,10 @@ test('two workers count each key and subscriber once', async (context) => {
   })
   context.after(() => server.stop())
   await assertCounts(context, [server.url, server.url])
+  const clients = Array.from({ length: 16 }, () => new Redis(server.url, { password }))
+  context.after(() => clients.map((client) => client.disconnect()))
+  const identities = await Promise.all(clients.map((client) => client.info('server')))
+  assert.equal(new Set(identities.map((info) => /run_id:\w+\s+tcp_port:\d+/.exec(info)![0])).size, 1)
 })
 
 test('so does a development cluster, whose password is in the environment', async (context) => {

@@ -5,7 +5,7 @@ import { test } from 'node:test'
 import { startTestWorkers } from '@orbitkv/redis/simulation-suite'
 
 test('a script that scans every key on one shard does so on two', async (t) => {
-  const workers = await startTestWorkers({ limits: { compatible: true } })
+  const workers = await startTestWorkers()
   t.after(() => workers.close())
   const client = await workers.connect()
   await client.say(`MSET ${workers.keyOf(0)} 1 ${workers.keyOf(1)} 1\r\n`, 1000)

@@ -20,7 +20,7 @@ export function onOneWorker<Result>(seed: number, scenario: Scenario<Result>, mi
 }
 
 export async function onWorkers<Result>(seed: number, scenario: Scenario<Result>): Promise<Result> {
-  const limits = { compatible: true }
+  const limits = { orderedEffects: true }
   const workers = await startTestWorkers({ seed, workers: 3, shards: 4, limits, missShare: (seed % 2) * 0.2 })
   return drive(workers, (index) => workers.connect(index % 3), scenario)
 }
@@ -55,7 +55,7 @@ export function onCluster<Result>(seed: number, scenario: Scenario<Result>): Pro
     shards: 2,
     workers: [1, 2],
     missShare: (seed % 2) * 0.2,
-    onWorker: (worker) => serveRedis(cluster, worker, { compatible: true, clusterTimeoutMs: 10_000 }),
+    onWorker: (worker) => serveRedis(cluster, worker, { orderedEffects: true, clusterTimeoutMs: 10_000 }),
   })
   const { admin, clock, machines } = cluster
   let isDone = false

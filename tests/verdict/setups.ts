@@ -92,7 +92,6 @@ export class Setup {
       maybe(hasTls ? 3 : 20, { 'orders.tls': true })
     }
     maybe(3, { 'monitoring.metrics_endpoint': `${host()}:9479` })
-    maybe(4, { [random.pick(['redis.compatible', 'redis.scope_by_port'])]: true })
     maybe(8, { 'server.worker_port': 7700 })
     if (clusterName !== undefined && random.chance(8)) {
       const cluster = { coordinator, name: clusterName, size: 1, shards: 2, port: 7390 }

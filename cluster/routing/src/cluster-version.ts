@@ -18,6 +18,10 @@ export const clusterVersions = {
   fieldIndexes: 9,
   /** Shards list their keyspaces, and the history of a keyspace's record. */
   keyspaceCatalog: 9,
+  /** Shards give the versions of Redis keys, with which a read across shards needs no locks. */
+  keyVersions: 9,
+  /** A Redis server sends its commands to the monitors of the others. */
+  sharedMonitors: 9,
 } as const
 
 /** The version of the last release, which is the oldest whose nodes can run beside this one. */

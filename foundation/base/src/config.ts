@@ -151,6 +151,16 @@ export function flag(spec: { default: boolean; why: string }): Setting<boolean> 
   }
 }
 
+/** A flag whose one value has become the rule. */
+export function fixedFlag(value: boolean, rule: string): Setting<boolean> {
+  const base = flag({ default: value, why: `can only be ${value}: ${rule}` })
+  const parse: Setting<boolean>['parse'] = (raw) => {
+    const parsed = base.parse(raw)
+    return 'value' in parsed && parsed.value !== value ? { fault: `${base.why}; remove the setting` } : parsed
+  }
+  return { ...base, parse }
+}
+
 export function text(spec: { default: string; why: string }): Setting<string> {
   return {
     kind: 'text',

@@ -12,6 +12,7 @@ export {
   config,
   count,
   duration,
+  fixedFlag,
   flag,
   nearest,
   renameSettings,

@@ -1,6 +1,20 @@
 /** The Redis server's limits on the resources that clients may use. */
 
-import { bytes, config, count, duration, flag, GiB, KiB, MiB, minute, second, text, type Values } from '@orbitkv/base'
+import {
+  bytes,
+  config,
+  count,
+  duration,
+  fixedFlag,
+  flag,
+  GiB,
+  KiB,
+  MiB,
+  minute,
+  second,
+  text,
+  type Values,
+} from '@orbitkv/base'
 import { readClasses } from './protocol/event-classes.ts'
 import type { ParserLimits } from './protocol/parser.ts'
 
@@ -150,28 +164,19 @@ export const redisConfig = config(
     }),
     compatible: flag({
       default: false,
-      why: 'make several workers or nodes answer as one Redis does; it turns on the next five settings',
-    }),
-    crossSlot: flag({
-      default: false,
-      why: 'run commands and scripts on keys of several slots as transactions, instead of replying CROSSSLOT',
+      why: 'turn on both of the next two settings',
     }),
     orderedEffects: flag({
       default: false,
       why: "keep a pipeline's commands and notifications in order across shards, at a commit for each change of shard",
     }),
-    scopeByPort: flag({
-      default: false,
-      why: 'count the whole cluster on the Redis port, and only one worker on each port that cluster clients are given',
-    }),
-    keepBlocked: flag({
-      default: false,
-      why: 'keep blocked clients waiting through a handover, move or split, instead of replying UNBLOCKED',
-    }),
     closeOnUncertain: flag({
       default: false,
       why: 'close the connection instead of replying UNCERTAIN; a client that then resends may repeat a write',
     }),
+    crossSlot: fixedFlag(true, 'commands and scripts take keys of any slots'),
+    scopeByPort: fixedFlag(true, "the Redis port covers every shard, and a worker's port only that worker"),
+    keepBlocked: fixedFlag(true, 'blocked clients go on waiting through a handover, move or split'),
     notifyKeyspaceEvents: text({
       default: '',
       why: 'the keyspace notifications to send from startup, in the letters of notify-keyspace-events',
@@ -195,9 +200,7 @@ export const redisConfig = config(
 
 export type RedisLimits = Values<typeof redisConfig.settings>
 
-type Compatibility = 'crossSlot' | 'orderedEffects' | 'scopeByPort' | 'keepBlocked' | 'closeOnUncertain'
-
-export function isOn(limits: RedisLimits, setting: Compatibility): boolean {
+export function isOn(limits: RedisLimits, setting: 'orderedEffects' | 'closeOnUncertain'): boolean {
   return limits.compatible || limits[setting]
 }
 

@@ -82,6 +82,13 @@ export class StoreOwner implements ShardOwner {
     return exists ? record : undefined
   }
 
+  versionOf(keyspace: Keyspace, key: Uint8Array, start: number, end: number): number {
+    const live = this.get(keyspace, key, start, end)
+    if (live !== undefined) return 3 * live.revision
+    const expired = Loads.hasMissed ? undefined : this.#engine.get(keyspace, key, start, end, latest)
+    return expired === undefined ? 3 * this.#uncommitted.deletedAt(keyspace) + 1 : 3 * expired.revision + 2
+  }
+
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined {
     return this.#engine.deletedAt?.(keyspace, key)
   }

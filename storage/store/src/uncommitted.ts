@@ -49,6 +49,11 @@ export class Uncommitted {
     }
   }
 
+  /** The position of the newest batch that this leader has appended with a deletion in the keyspace, or a later one. */
+  deletedAt(keyspace: Keyspace): number {
+    return this.#deletedAt[keyspace % slotCount]
+  }
+
   trackRecord(keyspace: Keyspace, record: RecordView): void {
     if (!this.#isAhead(this.#changedAt, keyspace)) return
     if (record.revision > this.#engine.publishedRevision || this.#isAhead(this.#unknownAt, keyspace)) this.accesses++

@@ -5,8 +5,14 @@ import { createInterface } from 'node:readline'
 
 const load = createRequire(`${process.env.MODULES}/`)
 const Queue = load('bull')
+const { Cluster } = load('ioredis')
 
-const queue = new Queue('work', process.env.REDIS_URL, { redis: { maxRetriesPerRequest: null } })
+const redis = { maxRetriesPerRequest: null }
+const createClient = () => new Cluster([process.env.REDIS_URL], { redisOptions: redis, enableReadyCheck: false })
+const queue =
+  process.argv[2] === 'cluster'
+    ? new Queue('clustered', { prefix: '{bull}', createClient })
+    : new Queue('work', process.env.REDIS_URL, { redis })
 queue.on('error', (error) => console.error(String(error)))
 queue.process(2, async ({ data }) => console.log(`ran ${data.number}`))
 for await (const number of createInterface(process.stdin)) {

@@ -1,6 +1,7 @@
 /**
  * `npm run test:programs [-- redis workers cluster]`: RQ, Celery, Sidekiq, Bull and Socket.IO, unchanged, through a restart
- * of every server. No process may exit, and every job must run once. Redis itself is the control.
+ * of every server with the default settings. The last two also run on a cluster client.
+ * No process may exit, and every job must run once. Redis itself is the control.
  *
  * These libraries can lose a job that they hold when their own connection ends, on Redis too. A program's workers therefore
  * wait for jobs while its own server restarts, and are busy while the others do.
@@ -25,7 +26,6 @@ const jobsBetweenRestarts = 6
 const jobPauseMs = 100
 /** Without these, a worker of Celery 5.2 can stop taking jobs after it reconnects, on Redis too. */
 const celeryFlags = ['--without-mingle', '--without-gossip', '--without-heartbeat']
-const compatible = { ORBIT_REDIS_COMPATIBLE: 'true' }
 const { ruby, sidekiq, env: installed } = install()
 
 /** The command lines of each program: its producer, and then its workers. */
@@ -44,6 +44,8 @@ const commandLines: Readonly<Record<string, readonly (readonly string[])[]>> = {
   ],
   Bull: [[process.execPath, 'bull.mjs']],
   'Socket.IO': [[process.execPath, 'socket-io.mjs']],
+  'Bull on a cluster client': [[process.execPath, 'bull.mjs', 'cluster']],
+  'Socket.IO on a cluster client': [[process.execPath, 'socket-io.mjs', 'cluster']],
 }
 
 const deployments: Readonly<Record<string, (context: TestContext) => Promise<Deployment>>> = {
@@ -72,7 +74,7 @@ const deployments: Readonly<Record<string, (context: TestContext) => Promise<Dep
       `--redis-port=${port}`,
     ]),
   async cluster(context) {
-    const cluster = await new TestCluster(context, { env: compatible }).start()
+    const cluster = await new TestCluster(context).start()
     return {
       servers: cluster.nodes.map((daemon) => ({ daemon, port: daemon.ports.redis })),
       untilHealthy: () => cluster.untilHealthy(),
@@ -87,7 +89,7 @@ async function oneServer(
 ): Promise<Deployment> {
   const data = temporaryFolder(context).path
   const port = await freePort(3)
-  const daemon = new Daemon(commandOf(data, String(port)), { data, ready, env: compatible })
+  const daemon = new Daemon(commandOf(data, String(port)), { data, ready })
   context.after(() => daemon.kill())
   await daemon.start()
   return { servers: [{ daemon, port }] }
@@ -152,8 +154,10 @@ for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys
   test(`the programs outlast a restart of each server: ${name}`, async (context) => {
     const { servers, untilHealthy } = await deployments[name](context)
     const ports = servers.map(({ port }) => port)
-    const programs = Object.keys(commandLines).map(
-      (its, i) => new Program(its, its === 'Socket.IO' ? ports : [ports[i % ports.length]]),
+    // A single Redis refuses a cluster client.
+    const names = Object.keys(commandLines).filter((its) => name !== 'redis' || !its.endsWith('cluster client'))
+    const programs = names.map(
+      (its, i) => new Program(its, /Socket|cluster/.test(its) ? ports : [ports[i % ports.length]]),
     )
     const runSome = () =>
       Promise.all(programs.map((program) => program.runUntil((jobs) => jobs === jobsBetweenRestarts)))

@@ -25,5 +25,7 @@ test('worker ports must be in range and not overlap other listeners', () => {
   assert.deepEqual(withTwo({ 'cluster.port': 65_534, 'server.worker_port': 7700 }), [])
   assert.deepEqual(withTwo({ 'cluster.port': 0, 'redis.port': 0 }), [])
   assert.deepEqual(faultsOf({ 'server.workers': 256 }), [])
-  assert.deepEqual(faultsOf({ 'cluster.port': 65_535 }), [])
+  assert.deepEqual(faultsOf({ 'cluster.port': 65_535 }), [
+    'cluster.port gives the worker the ports 65535 to 65536, but the last port is 65535',
+  ])
 })

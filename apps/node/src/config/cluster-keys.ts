@@ -189,12 +189,11 @@ export function clusterFaults(valueOf: ValueOf): { path: string; fault: string }
 }
 
 /**
- * Checks that the workers' port ranges are valid and include no other configured port. With several workers or `redis.scope_by_port`,
- * each needs a peer port and a Redis port. The Redis ports follow the peer ports unless `server.worker_port` is set.
+ * Checks that the workers' port ranges are valid and include no other configured port.
+ * Each worker needs a peer port and a Redis port. The Redis ports follow the peer ports unless `server.worker_port` is set.
  */
 function workerPortFaults(valueOf: ValueOf): { path: string; fault: string }[] {
   const workers = valueOf('server.workers')
-  if (workers === 1 && !valueOf('redis.compatible') && !valueOf('redis.scope_by_port')) return []
   const ranges = [
     ['cluster.port', valueOf('server.worker_port') === 0 ? 2 * workers : workers],
     ['server.worker_port', workers],
@@ -205,7 +204,10 @@ function workerPortFaults(valueOf: ValueOf): { path: string; fault: string }[] {
     const taken = portKeys.find((key) => key !== path && first <= valueOf(key) && valueOf(key) <= last)
     const problem = last > 65_535 ? 'but the last port is 65535' : taken && `which include ${taken}`
     if (first === 0 || problem === undefined) return []
-    return { path, fault: `gives ${workers} workers the ports ${first} to ${last}, ${problem}` }
+    return {
+      path,
+      fault: `gives ${workers === 1 ? 'the worker' : `${workers} workers`} the ports ${first} to ${last}, ${problem}`,
+    }
   })
 }
 

@@ -12,6 +12,7 @@ import {
   choice,
   count,
   duration,
+  fixedFlag,
   flag,
   GiB,
   minute,
@@ -382,15 +383,6 @@ function withPaths<Value>(setting: Setting<Value>, settings: object, pathOf: (na
 }
 
 /** A switch whose one value has become the rule. */
-function fixedFlag(value: boolean, rule: string): Setting<boolean> {
-  const base = flag({ default: value, why: `can only be ${value}: ${rule}` })
-  const parse: Setting<boolean>['parse'] = (raw) => {
-    const parsed = base.parse(raw)
-    return 'value' in parsed && parsed.value !== value ? { fault: `${base.why}; remove the setting` } : parsed
-  }
-  return { ...base, parse }
-}
-
 function folderSetting(): Setting<string> {
   const base = text({ default: './data', why: 'the data directory; the default is relative to the working directory' })
   return { ...base, parse: (raw) => (raw === '' ? { fault: 'must name a directory' } : base.parse(raw)) }

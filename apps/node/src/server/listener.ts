@@ -37,7 +37,6 @@ export function portsOf(config: Configuration, isSharded: boolean): Port[] {
   }
   const workers = Array.from({ length: get('server.workers') }, (_, index) => index)
   const ownKey = get('server.worker_port') > 0 ? 'server.worker_port' : isCluster ? 'cluster.port' : 'redis.port'
-  const opensOwnPorts = hasOwnRedisPorts(config, isSharded) && (!isTlsOnly || isScopedByPort(config))
   const ownPort = (index: number): Port => ({
     listener: 'redisWorker',
     name: `Redis worker ${index}`,
@@ -59,7 +58,7 @@ export function portsOf(config: Configuration, isSharded: boolean): Port[] {
   const metricsKey = 'monitoring.metrics_endpoint'
   const ports: (Port | false)[] = [
     !isTlsOnly && { listener: 'redis', name: 'Redis', ...at('redis.port', get('redis.port')), ...clear },
-    ...(opensOwnPorts ? workers.map(ownPort) : []),
+    ...(hasOwnRedisPorts(config, isSharded) ? workers.map(ownPort) : []),
     get('redis.tls_port') > 0 && {
       listener: 'redisTls',
       name: 'Redis with TLS',
@@ -110,12 +109,7 @@ export function portOf(config: Configuration, listener: 'http' | 'etcd' | 'order
 
 /** Whether each worker has a Redis port of its own, beside the shared one. */
 export function hasOwnRedisPorts(config: Configuration, isSharded: boolean): boolean {
-  if (config.get('cluster.coordinator') === '') return isSharded
-  return config.get('server.workers') > 1 || isScopedByPort(config)
-}
-
-function isScopedByPort({ get }: Configuration): boolean {
-  return get('redis.compatible') || get('redis.scope_by_port')
+  return isSharded || config.get('cluster.coordinator') !== ''
 }
 
 export function listenerAt(scheme: string, { host, port }: Address): Listener & { readonly url: string } {

@@ -16,7 +16,7 @@ spec:
         {{- range include "orbitkv.clientPorts" . | fromYaml }}
         - port: {{ . }}
         {{- end }}
-        # Redis Cluster clients are sent to each worker's own port. With redis.compatible, a single worker has one too.
+        # Redis Cluster clients are sent to each worker's own port.
         {{- if gt (int .Values.workers) 1 }}
         - { port: 7700, endPort: {{ add 7699 .Values.workers }} }
         {{- else }}

@@ -116,6 +116,9 @@ spec:
             - { name: {{ $port }}, containerPort: {{ $number }} }
             {{- end }}
             - { name: peer, containerPort: 7390 }
+            {{- range $worker := until (int .Values.workers) }}
+            - { name: redis-{{ $worker }}, containerPort: {{ eq (int $.Values.workers) 1 | ternary 7391 (add 7700 $worker) }} }
+            {{- end }}
             - { name: metrics, containerPort: 9090 }
           lifecycle:
             preStop: { exec: { command: [node, /etc/orbit/chart/lifecycle.mjs, stop] } }

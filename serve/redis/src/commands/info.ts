@@ -97,7 +97,7 @@ function server(call: Call): Lines {
     process_id: process.pid,
     process_supervised: 'no',
     run_id: server.runId,
-    tcp_port: server.address.port,
+    tcp_port: (server.sharedAddress ?? server.address).port,
     server_time_usec: nowMs * 1000,
     uptime_in_seconds: upSeconds,
     uptime_in_days: Math.floor(upSeconds / 86_400),

@@ -15,10 +15,10 @@ export const monitorCommands: readonly CommandSpec[] = [
     summary: 'Streams the commands of other clients.',
     syntax: '',
     difference:
-      'Millisecond timestamps and the first 64 KiB of a command. Shows only the connections of its own worker.',
+      'Millisecond timestamps and the first 64 KiB of a command. Commands of different workers may appear out of order.',
     run: (call) => {
       if (call.isInTransaction) throw new CommandError("ERR MONITOR isn't allowed for DENY BLOCKING client")
-      call.server.monitors.add(call.session)
+      call.server.monitors.add(call)
       call.reply.ok()
     },
   },

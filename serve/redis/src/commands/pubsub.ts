@@ -5,6 +5,7 @@ import { type Receiver, type RemoteSubscribers, type SubscriptionKind, subscript
 import type { Call, CommandSpec } from '../core/command.ts'
 import { helpCommand } from '../core/help.ts'
 import { deliver } from '../core/messages.ts'
+import { isOnWorkerPort } from '../core/ports.ts'
 import type { Session } from '../core/session.ts'
 import type { Reply } from '../protocol/reply.ts'
 import { latin1 } from '../protocol/text.ts'
@@ -253,9 +254,10 @@ function publish(call: Call, kind: string, receiversOf: (channel: string) => rea
   if (call.isInTransaction) server.later(() => server.sendToOtherWorkers(message))
 }
 
-/** Outside a script or transaction, the router asks each server instead. */
-function remoteOf({ isInTransaction, server }: Call): RemoteSubscribers | undefined {
-  return isInTransaction ? server.remoteSubscribers : undefined
+/** A command on a lane is one of several, whose replies the router adds up. */
+function remoteOf(call: Call): RemoteSubscribers | undefined {
+  const countsAll = call.isInTransaction || !(call.session.isLane || isOnWorkerPort(call))
+  return countsAll ? call.server.remoteSubscribers : undefined
 }
 
 function namesOf(call: Call, kind: SubscriptionKind): Set<string> {

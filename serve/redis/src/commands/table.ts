@@ -30,7 +30,7 @@ const otherRestartable = new Set(
    cluster|countkeysinslot cluster|getkeysinslot`.split(/\s+/),
 )
 
-function commandOf(spec: CommandSpec, fullName: string): Command {
+export function commandOf(spec: CommandSpec, fullName: string): Command {
   const byName = spec.subcommands?.map((sub) => [sub.name, commandOf(sub, `${fullName}|${sub.name}`)] as const)
   assert(spec.run !== undefined || byName !== undefined, `the command ${fullName} has a handler or subcommands`)
   return {

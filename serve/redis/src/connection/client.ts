@@ -27,7 +27,7 @@ import type { ProtocolVersion } from '../protocol/reply.ts'
 import { ReplyScanner } from '../protocol/reply-scanner.ts'
 import { type Activity, nextActivities, type Phase, phases } from './client-state.ts'
 import type { GateClient } from './gate.ts'
-import type { ReplyOrder, ReplySlotClient } from './reply-slot.ts'
+import type { ReplyOrder, ReplySlotClient, Sink } from './reply-slot.ts'
 import { ReplySlot } from './reply-slot.ts'
 
 /** What a client needs from its server. */
@@ -62,6 +62,14 @@ export interface LockWait {
   /** `missed` means that the command neither holds the locks nor was refused them, and must request them again. */
   state: 'granted' | 'refused' | 'missed'
   release: () => void
+}
+
+export interface ReadAcross {
+  readonly command: Command
+  readonly args: Arguments
+  /** The slot of each key. */
+  readonly slots: readonly number[]
+  readonly sink: Sink
 }
 
 interface Waiting {
@@ -107,6 +115,8 @@ export class Client implements Session, GateClient, ReplySlotClient {
   lastTarget: number | undefined
   /** Whether the current command's script has reached beyond its shard, so that it must run again as a transaction. */
   leavesShard = false
+  /** While reads across shards are in flight, those that wait to follow them (workers/cross-shard-reads.ts). */
+  readsAcross: ReadAcross[] | undefined
   readonly held: GateClient['held'] = []
   /** On a connection that forwards commands from another worker, the shard that they run on. */
   shard: LocalShard | undefined

@@ -8,7 +8,7 @@
 import type { TlsListener } from '@orbitkv/access'
 import type { Address, Connection, Listener, Network } from '@orbitkv/runtime'
 import type { Access } from '../access/access.ts'
-import { isLoopback, isOn, type RedisLimits } from '../config.ts'
+import { isLoopback, type RedisLimits } from '../config.ts'
 import type { RedisStats } from '../core/view.ts'
 import { redisErrors } from '../errors.ts'
 import type { ClientCount } from './client-count.ts'
@@ -44,7 +44,7 @@ export class Listeners {
    * Errors: `redis.not_loopback`, `network.address_in_use`, `network.address_refused`. After an error, no listener is open.
    */
   async open(sharedPort?: number): Promise<void> {
-    const { address, limits, network, tls } = this.#options
+    const { address, network, tls } = this.#options
     if (!this.#isLoopbackOnly && this.#isProtected) throw redisErrors.not_loopback({ host: address.host })
     try {
       if (tls?.isOnly !== true) this.address = await this.#listen(network, address)
@@ -57,7 +57,7 @@ export class Listeners {
           { host: address.host, port: tls.port },
           sharedPort !== undefined,
         )
-        if (tls.isOnly && sharedPort !== undefined && isOn(limits, 'scopeByPort')) {
+        if (tls.isOnly && sharedPort !== undefined) {
           this.sharedAddress = this.tlsAddress
           this.address = await this.#listen(tls.network, address)
         } else if (tls.isOnly) this.address = this.tlsAddress

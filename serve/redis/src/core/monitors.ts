@@ -2,7 +2,10 @@
  * MONITOR: streams the commands of all clients to monitoring connections.
  *
  * As in Redis, secrets and admin commands are never shown. A command is shown after its reply is encoded. EVAL is shown
- * before the commands it runs, and EXEC after them. A command forwarded by another worker is shown by that worker.
+ * before the commands it runs, and EXEC after them.
+ *
+ * The server that has a client's connection reports its commands, and the one that runs a script reports the script's. It sends
+ * each line to the other servers that have monitors. A monitor on a worker's own port gets only the lines of that worker.
  *
  * A monitor that does not read is disconnected under the pub/sub output limit. Large commands are truncated, because quoting
  * them in full could block the server for seconds.
@@ -10,6 +13,7 @@
 
 import type { Arguments } from '../protocol/arguments.ts'
 import type { Call, Command } from './command.ts'
+import { isOnWorkerPort } from './ports.ts'
 import type { Session } from './session.ts'
 import type { ServerView } from './view.ts'
 
@@ -19,38 +23,72 @@ const shownBytesMax = 64 * 1024
 export class Monitors {
   /** A fast check: while this is false, callers can skip `report`. */
   isOn = false
+  /** The IDs of the other servers that have monitors. */
+  readonly elsewhere = new Set<string>()
   readonly #server: ServerView
-  readonly #sessions = new Set<Session>()
+  readonly #ofAll = new Set<Session>()
+  readonly #ofWorker = new Set<Session>()
 
   constructor(server: ServerView) {
     this.#server = server
   }
 
-  add(session: Session): void {
+  /** The number of monitors here that want the lines of other servers. */
+  get countForAll(): number {
+    return this.#ofAll.size
+  }
+
+  add(call: Call): void {
+    const { session } = call
+    const sessions = isOnWorkerPort(call) ? this.#ofWorker : this.#ofAll
     session.isMonitor = true
-    this.#sessions.add(session)
-    this.isOn = true
+    sessions.add(session)
+    this.#update()
+    this.#server.announceMonitors(session)
   }
 
   /** Stops monitoring for a connection that closed or was reset. */
   forget(session: Session): void {
     if (!session.isMonitor) return
     session.isMonitor = false
-    this.#sessions.delete(session)
-    this.isOn = this.#sessions.size > 0
+    this.#ofAll.delete(session)
+    this.#ofWorker.delete(session)
+    this.#update()
+    this.#server.announceMonitors(session)
   }
 
-  /** Reports a command that is about to run. `from` overrides the source shown, which defaults to the session's address. */
-  report(command: Command, { arguments: args, session }: Call, from = addressOf(session)): void {
-    if (session.isLane || command.flags.includes('admin')) return
-    const shown = `${stamp(this.#server.clock.now())} [${session.database} ${from}]`
-    const line = Buffer.from(`+${shown} ${quotedArguments(args, command.secretsFrom ?? args.count)}\r\n`, 'latin1')
+  setElsewhere(server: string, hasMonitors: boolean): void {
+    if (hasMonitors) this.elsewhere.add(server)
+    else this.elsewhere.delete(server)
+    this.#update()
+  }
+
+  #update(): void {
+    this.isOn = this.#ofAll.size + this.#ofWorker.size + this.elsewhere.size > 0
+  }
+
+  /** Reports a command that is about to run. */
+  report(command: Command, { arguments: args, session }: Call, isScripted = false): void {
+    if ((session.isLane && !isScripted) || command.flags.includes('admin')) return
+    const source = `[${session.database} ${isScripted ? 'lua' : addressOf(session)}]`
+    const line = `${stamp(this.#server.clock.now())} ${source} ${quotedArguments(args, command.secretsFrom ?? args.count)}`
     const send = (): void => {
-      for (const monitor of this.#sessions) this.#server.message(monitor, (reply) => reply.raw(line))
+      this.#show(line, [...this.#ofAll, ...this.#ofWorker])
+      if (this.elsewhere.size > 0) this.#server.sendToMonitors(line)
     }
     // For EXEC, defer the line a second time, so that it follows the lines of the queued commands, which are reported
     // later.
     this.#server.later(command.name === 'exec' ? () => this.#server.later(send) : send)
+  }
+
+  /** Shows a line of another server. */
+  relay(line: string): void {
+    this.#server.later(() => this.#show(line, this.#ofAll))
+  }
+
+  #show(line: string, monitors: Iterable<Session>): void {
+    const bytes = Buffer.from(`+${line}\r\n`, 'latin1')
+    for (const monitor of monitors) this.#server.message(monitor, (reply) => reply.raw(bytes))
   }
 }
 

@@ -1,22 +1,15 @@
 /** What a client is told about the server, which depends on the port that it came to. */
 
-import { isOn } from '../config.ts'
 import type { Call } from './command.ts'
 
-/** Whether the client has come to the port that cluster clients are given, and must see only this worker there. */
-export function isOnWorkerPort(call: Call): boolean {
-  return isOn(call.limits, 'scopeByPort') && isOnAnnouncedPort(call)
-}
-
 /** Whether the client has come to this worker's own port, which cluster clients take for a node. */
-export function isOnAnnouncedPort({ server, session }: Call): boolean {
-  return server.sharedAddress !== undefined && session.local.port === server.address.port
+export function isOnWorkerPort({ server, session }: Call): boolean {
+  return server.hasOwnPort && session.local.port === server.address.port
 }
 
 /** Whether any command works on this port as it does on one Redis. */
 export function isOnPlainPort(call: Call): boolean {
-  const { limits } = call
-  return isOn(limits, 'crossSlot') && isOn(limits, 'scopeByPort') && !limits.clusterRedirects && !isOnWorkerPort(call)
+  return !call.limits.clusterRedirects && !isOnWorkerPort(call)
 }
 
 /**

@@ -52,7 +52,7 @@ export interface ScriptRunner {
   readonly count: number
   find(digest: string): Script | undefined
   load(source: Uint8Array, isPinned: boolean): Script
-  keep(source: Uint8Array): void
+  keep(source: Uint8Array): Script | undefined
   flush(): void
   run(call: Call, script: Script, first: number, keyCount: number, mayWrite: boolean): void
   limitAfterGuess(): void

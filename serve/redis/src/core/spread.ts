@@ -32,9 +32,9 @@ export type Spread =
   | { readonly kind: 'here' }
   /** Run on the shard of the single key. This common case is separate from `keys` for speed. */
   | { readonly kind: 'key'; readonly index: number }
-  /** Run on the shard of the keys. Without `crossSlot` they must share a slot, except for WATCH, MSET, MSETNX and blocking pops. */
+  /** Run on the shard of the keys. If they span shards, run as a transaction. */
   | { readonly kind: 'keys' }
-  /** Send each key to its own shard and merge the replies. */
+  /** Like `keys`, for a command that treats each key alone, so that the replies of several shards can be merged. */
   | { readonly kind: 'split'; readonly merge: 'agg_sum' | 'in_key_order' }
   /**
    * Send to all shards, to all workers of this node, to all nodes, or to all workers that keep their own copy of the

@@ -71,11 +71,15 @@ export interface ServerView {
   readonly log: Log
   readonly debugStore: DebugStore | undefined
   readonly address: Address
+  /** Whether `address` is this worker's own, and not the one for plain clients. */
+  readonly hasOwnPort: boolean
   /** The address for plain clients, if `address` is this worker's own. */
   readonly sharedAddress: Address | undefined
   readonly startedMs: number
-  /** 40 hexadecimal digits, new at each start. */
+  /** 40 hexadecimal digits, new at each start. The workers of a process share it. */
   readonly runId: string
+  /** The run ID on this worker's own port. */
+  readonly workerRunId: string
   readonly sessions: ReadonlyMap<number, Session>
   /** Bytes of request and reply buffers in use. */
   readonly bufferBytes: number
@@ -121,12 +125,16 @@ export interface ServerView {
   readonly compactLimits: CompactLimits
   readonly conditions: Conditions
   readonly saves: Saves
-  /** The other servers' subscribers, if scripts and transactions count them. */
+  /** The other servers' subscribers, as they have announced them. */
   readonly remoteSubscribers: RemoteSubscribers | undefined
   /** Whether `sendToOtherWorkers` delivers to this worker's subscribers too, in the order that all servers share. */
   readonly ordersMessages: boolean
   /** Forwards a message to the other workers, for delivery to their subscribers. */
   sendToOtherWorkers(message: Message): void
+  /** Tells the other servers that this one has more or fewer monitors. The session's reply waits until they know. */
+  announceMonitors(session: Session): void
+  /** Sends a line to the monitors of other servers. */
+  sendToMonitors(line: string): void
   /** Unblocks the client with this ID, with an error or as if it had timed out. Returns false if it is not blocked. */
   unblock(id: number, isError: boolean): boolean
   /** Suspends the command, and its connection, until the promise resolves. */

@@ -110,10 +110,12 @@ export class Scripts implements LuaHost {
   }
 
   /** Caches a script that may be evicted, and takes over its source. It is compiled only if it is looked up. */
-  keep(source: Uint8Array): void {
+  keep(source: Uint8Array): Script | undefined {
     const script = unlessInvalid(() => readScript(source))
-    if (script === undefined || this.#use(script.digest) !== undefined) return
+    const known = script && this.#use(script.digest)
+    if (script === undefined || known !== undefined) return known
     if (this.#add(script, false)) this.#uncompiled.add(script)
+    return script
   }
 
   #use(digest: string): Script | undefined {

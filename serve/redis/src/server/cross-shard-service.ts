@@ -8,13 +8,11 @@ import type { Change } from '@orbitkv/engine'
 import { type Call, routingErrors } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
 import { loadAndRun, type Shard, sweepKeys } from '@orbitkv/shard'
-import { checkSize, coordinate, type Part, type Participant, type Vote } from '@orbitkv/transactions'
+import { checkSize, type Participant, type Vote } from '@orbitkv/transactions'
 import { collectionEviction } from '../collections/eviction.ts'
 import { databaseCount, keyspaceAt, redisKeyspace, stringTag } from '../collections/keyspaces.ts'
 import { typeName } from '../core/command.ts'
 import { hasChanged, nameOf, revisionOfName } from '../core/transaction.ts'
-import { Division } from '../workers/division.ts'
-import { lockedKeysOfWork } from '../workers/locked-keys.ts'
 import { indexesOfKeys } from '../workers/routed-keys.ts'
 import {
   type Await,
@@ -23,7 +21,6 @@ import {
   type KeyState,
   type PieceWork,
   type RedisRequest,
-  serviceName,
   type Work,
 } from '../workers/shard-messages.ts'
 import type { PartRunner } from './part-runner.ts'
@@ -72,9 +69,12 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
   call(request: RedisRequest, { acknowledgement }: Call): Promise<ExecResult | KeyState | undefined> {
     if (request.kind === 'await') return this.#await(request)
     const { work, timeoutMs, ticket, arrivedMs } = request
-    const terms = { acknowledgement, timeoutMs, ticket }
-    if (request.kind === 'exec') return this.#exec(work, terms, arrivedMs)
-    return this.#rehearse(work, { ...terms, onWithdrawn: () => (work.yieldsAfterMs = arrivedMs) })
+    return this.#rehearse(work, {
+      acknowledgement,
+      timeoutMs,
+      ticket,
+      onWithdrawn: () => (work.yieldsAfterMs = arrivedMs),
+    })
   }
 
   vote(work: Work | PieceWork): Vote<Refusal | Trial> {
@@ -83,6 +83,7 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
     return vote.canCommit ? { ...vote, work: this.#trials.withWatchedKeys(work) } : vote
   }
 
+  /** Only a coordinator below cluster version 9 sends whole commands instead of pieces. */
   #check({ database, watched, commands, yieldsAfterMs }: Work): Vote<Refusal> {
     let partBytes = 0
     for (const words of commands) {
@@ -151,53 +152,6 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
         .then(resolve, end)
         .then(() => this.#interrupts.delete(interrupt))
     })
-  }
-
-  async #exec(whole: Work, terms: Terms, arrivedMs: number | undefined): Promise<ExecResult> {
-    const hosted = this.#hosted
-    const { id } = hosted
-    const division = new Division(whole, hosted.router.slots, id, this.#runner.find)
-    const parts = new Map<number, Part<Work>>()
-    for (const [shard, part] of division.parts)
-      parts.set(shard, { ...part, keys: lockedKeysOfWork(part.work, this.#runner.find) })
-    const { slots } = division.parts.get(id)!
-    const slot = slots.find((one) => !hosted.owns(one))
-    if (slot !== undefined) throw routingErrors.wrong_shard({ shard: id, slot })
-    if (parts.size === 1) return this.#execAlone(parts.get(id)!, whole)
-    let own: Uint8Array[] = []
-    const outcome = await coordinate<Work, Refusal, Refusal, Uint8Array[]>(hosted, {
-      service: serviceName,
-      parts,
-      ...terms,
-      onWithdrawn() {
-        for (const { work } of parts.values()) work.yieldsAfterMs = arrivedMs
-      },
-      decide: (votes, records, work) => {
-        if (records !== undefined) own = this.apply(work, records)
-        return { isCommitted: records !== undefined, value: votes.at(-1)?.value }
-      },
-    })
-    const { isCommitted, value: refusal, results } = outcome
-    if (!isCommitted) return { refusal }
-    if ([...results.values()].some(({ value }) => value === undefined)) {
-      throw routingErrors.outcome_unknown({ reason: 'the transaction has committed, but a reply was lost' })
-    }
-    return {
-      replies: division.merge((shard) => results.get(shard)?.value ?? own),
-      revisions: Array.from(results, ([shard, { revision }]) => [shard, revision]),
-    }
-  }
-
-  async #execAlone({ slots, keys }: Part, work: Work): Promise<ExecResult> {
-    const unlock = await this.#hosted.locks.acquire(slots, keys)
-    try {
-      return await loadAndRun(this.#hosted, () => {
-        const { canCommit, value: refusal } = this.#check(work)
-        return canCommit ? { replies: this.apply(work, []) } : { refusal }
-      })
-    } finally {
-      unlock()
-    }
   }
 
   async #await({ waiter, database, keys, seen }: Await): Promise<KeyState | undefined> {

@@ -111,6 +111,12 @@ export class Executor implements CommandRunner {
     this.#finish(command, call)
   }
 
+  /** Runs a command that is not in the table, and that only lanes send. */
+  runInternal(command: Command, call: Call): void {
+    this.#dispatch(command, call)
+    this.#finish(command, call)
+  }
+
   /** Runs the session's deferred command, which has passed all checks. */
   resume(call: Call): void {
     const { session } = call
@@ -123,7 +129,7 @@ export class Executor implements CommandRunner {
       session.retry = undefined
       return
     }
-    if (session.retry !== undefined && call.server.monitors.isOn) this.#dispatchMonitored(command, call)
+    if (call.server.monitors.isOn && isReportedAgain(command, session)) this.#dispatchMonitored(command, call)
     else this.#dispatch(command, call)
     if (session.deferred === undefined) session.retry = undefined
     this.#finish(command, call)
@@ -135,7 +141,7 @@ export class Executor implements CommandRunner {
     const { laterCount } = server
     server.monitors.report(command, call)
     this.#dispatch(command, call)
-    if (session.retry !== undefined && session.deferred !== undefined) server.laterCount = laterCount
+    if (session.deferred !== undefined && isReportedAgain(command, session)) server.laterCount = laterCount
   }
 
   #dispatch(command: Command, call: Call): void {
@@ -254,7 +260,7 @@ export class Executor implements CommandRunner {
       if (denial !== undefined) Loads.forbidRestart()
       const divert = command.name === 'select' ? undefined : this.divert
       const problem = denial ?? (divert === undefined ? this.router?.refusal(command, call) : undefined)
-      if (server.monitors.isOn) server.monitors.report(command, call, 'lua')
+      if (server.monitors.isOn) server.monitors.report(command, call, true)
       if (command.isAudited && problem === undefined) server.access.audit(command, call, 'allowed')
       if (command.isDelete && problem === undefined) auditDelete(command, call, 'allowed', true)
       if (problem !== undefined) {
@@ -478,4 +484,9 @@ function isHandshake(args: Arguments): boolean {
 
 function unknownSubcommand({ arguments: args }: Call, { name }: Command): string {
   return `ERR unknown subcommand '${args.text(1).slice(0, shownCharsMax)}'. Try ${name.toUpperCase()} HELP.`
+}
+
+/** Whether monitors see a deferred command only when it resumes. EXEC must follow the commands that it runs. */
+function isReportedAgain({ name }: Command, { retry }: Session): boolean {
+  return retry !== undefined || name === 'exec'
 }

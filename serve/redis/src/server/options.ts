@@ -19,6 +19,8 @@ export interface RedisOptions extends ServerOptions, StoreOptions {}
 export interface HostedRedisOptions extends ServerOptions {
   /** The OrbitKV version, for INFO. */
   readonly version: string
+  /** Set this if the server is one of several workers, among whose shards the keys are distributed. */
+  readonly worker?: WorkerOptions
   /**
    * Set this instead of `worker` if the server is part of a cluster. It provides the topology and connections to other
    * nodes.
@@ -69,10 +71,10 @@ export interface ServerOptions {
    * `afterDelivery` if it has one, otherwise `setImmediate`.
    */
   readonly endOfTurn?: (run: () => void) => void
-  /** The run ID in INFO: 40 hexadecimal digits. Default: derived from the start time. */
+  /** The run ID in INFO, which the workers of a process must share: 40 hexadecimal digits. Default: a random one. */
   readonly runId?: string
-  /** Set this if the server is one of several workers, among whose shards the keys are distributed. */
-  readonly worker?: WorkerOptions
+  /** Set this if `port` is a worker's own, although the worker cannot listen on the shared one. */
+  readonly hasOnlyOwnPort?: boolean
 }
 
 export interface RedisServer {
@@ -80,10 +82,7 @@ export interface RedisServer {
   /** The address of the TLS listener, if any. */
   readonly tlsAddress: Address | undefined
   readonly access: Access
-  /**
-   * Starts accepting clients. `startRedis` calls it itself, unless the `worker` option is set. It fails with the same
-   * errors as `startRedis`.
-   */
+  /** Starts accepting clients. `startRedis` calls it itself. It fails with the same errors as `startRedis`. */
   listen(sharedPort?: number): Promise<void>
   /** The address that all workers share. */
   readonly sharedAddress: Address | undefined

@@ -48,8 +48,9 @@ import { latin1 } from '../protocol/text.ts'
 import { Scripts } from '../scripts/scripts.ts'
 import type { WasmModule } from '../scripts/wasm.ts'
 import { discardReply, loadingByte, steppedDownByte } from '../workers/lane.ts'
-import { sendScans } from '../workers/lane-command.ts'
+import { laneCommand, sendScans } from '../workers/lane-command.ts'
 import { mapOf, type Placement } from '../workers/placement.ts'
+import type { CountedKind } from '../workers/subscriber-counts.ts'
 import { Executor } from './executor.ts'
 import { callLocally, type LocalArgument, type LocalReply } from './local-call.ts'
 import { redisFamilies } from './metrics.ts'
@@ -67,12 +68,10 @@ export class Server implements RedisServer, ServerView {
   readonly log: Log
   readonly startedMs: number
   readonly runId: string
+  readonly workerRunId = newRunId()
   readonly isCluster: boolean
   readonly stats: RedisStats = newStats()
-  readonly channels: Channels = new Channels((session, kind, name) => {
-    const announced = this.#turns.router?.subscribers.announce(kind, name)
-    if (announced !== undefined) this.gate.holdUntil(session as Client, announced)
-  })
+  readonly channels: Channels = new Channels((session, kind, name) => this.#announce(session, kind, name))
   readonly monitors = new Monitors(this)
   readonly compactLimits = new CompactLimits()
   readonly inheritedScans = new ScanPositions(0)
@@ -91,6 +90,7 @@ export class Server implements RedisServer, ServerView {
   readonly services: readonly string[]
   streamNodeEntries = 100
   readonly #version: string
+  readonly #hasOnlyOwnPort: boolean
   readonly #placement: Placement | undefined
   readonly #table: CommandTable = allCommands()
   readonly #turns: Turns
@@ -114,6 +114,7 @@ export class Server implements RedisServer, ServerView {
     this.runId = options.runId ?? newRunId()
     this.isCluster = placement?.isCluster === true
     this.#version = version
+    this.#hasOnlyOwnPort = options.hasOnlyOwnPort === true
     this.#placement = placement
     const registry =
       options.registry ?? new AccessRegistry(catalogueOf(this.commands()), { clients: { clock }, ...options.access })
@@ -290,6 +291,10 @@ export class Server implements RedisServer, ServerView {
     return this.#listeners.address
   }
 
+  get hasOwnPort(): boolean {
+    return this.#hasOnlyOwnPort || this.sharedAddress !== undefined
+  }
+
   get sharedAddress(): Address | undefined {
     return this.#listeners.sharedAddress
   }
@@ -373,8 +378,24 @@ export class Server implements RedisServer, ServerView {
   }
 
   get remoteSubscribers(): RemoteSubscribers | undefined {
-    const subscribers = this.#turns.router?.subscribers
-    return subscribers?.isOn ? subscribers : undefined
+    return this.#turns.router?.subscribers
+  }
+
+  #announce(session: Session, kind: CountedKind, name: string): void {
+    const announced = this.#turns.router?.subscribers.announce(kind, name)
+    if (announced !== undefined) this.gate.holdUntil(session as Client, announced)
+  }
+
+  announceMonitors(session: Session): void {
+    this.#announce(session, 'monitors', '')
+  }
+
+  sendToMonitors(line: string): void {
+    const targets = Array.from(this.monitors.elsewhere, (id) => this.#placement!.targetOf(id))
+    this.#turns.router!.lanes.broadcast(
+      (lane) => lane.sendWords([laneCommand, 'MONITORED', line], discardReply),
+      targets,
+    )
   }
 
   get ordersMessages(): boolean {
@@ -389,10 +410,7 @@ export class Server implements RedisServer, ServerView {
     const send = (): void => router.lanes.broadcast((lane) => lane.sendWords(words, discardReply))
     if (isOn(limits, 'orderedEffects')) {
       if (!isGated) this.gate.hold(call.session as Client, noStore, 'quorum')
-      const { ordersMessages } = this
-      this.gate.beforeReplies(isGated ? shard.owner : noStore, () =>
-        ordersMessages ? router.messages.publish(words) : router.messages.relay(words),
-      )
+      this.gate.beforeReplies(isGated ? shard.owner : noStore, () => router.messages.publish(words))
     } else if (isGated) this.gate.afterCommit(shard.owner, send)
     else send()
   }
@@ -441,6 +459,6 @@ export class Server implements RedisServer, ServerView {
 }
 
 /** Returns the run ID that INFO reports. Clients tell restarts and nodes apart by it. */
-function newRunId(): string {
+export function newRunId(): string {
   return Buffer.from(Uint32Array.from({ length: 5 }, realRandomUint32).buffer).toString('hex')
 }

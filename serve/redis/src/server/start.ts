@@ -13,23 +13,22 @@ import type { ShardSource } from './redis-shard.ts'
 import { Server } from './server.ts'
 
 /**
- * Serves one store, and listens unless `worker` is given. Fails with `redis.not_loopback`, `config.invalid`,
+ * Serves one store, and listens. Fails with `redis.not_loopback`, `config.invalid`,
  * `access.bad_file`, `network.address_in_use` or `network.address_refused`.
  */
 export async function startRedis(options: RedisOptions): Promise<RedisServer> {
-  const { worker, owner, info } = options
-  const placement = worker && workerPlacement(worker, 'server-per-shard')
-  const server = new Server(options, info().version, await luaModule(), placement)
+  const { owner, info } = options
+  const server = new Server(options, info().version, await luaModule(), undefined)
   const stats = () => info().store
   server.attach({
     ...options,
-    id: worker?.shard ?? 0,
+    id: 0,
     epoch: 0,
     isLeader: true,
     stats,
     publishedRevision: () => owner.revision,
   })
-  if (worker === undefined) await server.listen()
+  await server.listen()
   return server
 }
 
@@ -48,7 +47,7 @@ export async function hostRedis(host: ShardHost, options: HostedRedisOptions): P
   const lua = await luaModule()
   const placement: Placement | undefined =
     cluster === undefined
-      ? worker && workerPlacement(worker, 'server-per-worker', host.router)
+      ? worker && workerPlacement(worker, host.router)
       : new ClusterPlacement(cluster, host.router, clock, () => server)
   const server: Server = new Server(options, options.version, lua, placement)
   host.onSlowCall = (description, ms) => server.timings.slowTurns.noteRequest(ms, description)

@@ -24,6 +24,7 @@ import { BufferPool, BuffersExhausted } from '../protocol/buffers.ts'
 import { type ParserLimits, RequestParser } from '../protocol/parser.ts'
 import { OutputLimitReached, ReplyWriter, tooLargeReply } from '../protocol/reply.ts'
 import { Scratch } from '../protocol/scratch.ts'
+import { versionsCommand, versionsName } from '../workers/key-versions.ts'
 import { laneCommand, runLaneCommand } from '../workers/lane-command.ts'
 import type { Placement } from '../workers/placement.ts'
 import { Router } from '../workers/router.ts'
@@ -71,6 +72,7 @@ export class Turns implements ClientHost, ExchangeHost {
   readonly #options: TurnsOptions
   readonly #server: TurnsOptions['server']
   readonly #arguments = new Arguments()
+  readonly #versions = versionsCommand()
   readonly #keySpans = new Uint32Array(2 * keysAheadMax)
   readonly #elementsAhead = new ElementsAhead(keysAheadMax)
   readonly #stalled = new Set<Client>()
@@ -154,6 +156,7 @@ export class Turns implements ClientHost, ExchangeHost {
       scripts: server.scripts,
       gate: this.gate,
       channels: server.channels,
+      monitors: server.monitors,
       commands: server.commands(),
       use: (client, shard, level) => this.#use(client, shard as RedisShard, level),
       attach: (slot) => this.reply.attach(slot),
@@ -385,7 +388,8 @@ export class Turns implements ClientHost, ExchangeHost {
         const isBareQuery = !this.isGated && this.shard.isLeader && call.arguments.is(1, 'REVISION')
         if (isBareQuery) this.#use(this.#running!, this.shard, 'quorum')
         if (!this.router?.runRelayed(call as ClientCall)) runLaneCommand(call)
-      } else this.executor.run(call)
+      } else if (call.arguments.is(0, versionsName)) this.executor.runInternal(this.#versions, call)
+      else this.executor.run(call)
     } catch (error) {
       if (!(error instanceof OutputLimitReached || error instanceof BuffersExhausted)) throw error
       this.reply.rewind()

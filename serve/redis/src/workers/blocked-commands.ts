@@ -6,7 +6,6 @@
  */
 
 import { timeoutAt } from '../commands/types/blocking.ts'
-import { isOn } from '../config.ts'
 import type { Client, ClientCall } from '../connection/client.ts'
 import type { Sink } from '../connection/reply-slot.ts'
 import { tooManyBlocked, type Wait } from '../core/blocking.ts'
@@ -43,9 +42,9 @@ export class BlockedCommands {
     return this.#ends.size
   }
 
-  /** Sends a command to the shard of its keys. If the leader changes, the client may run it again for the time left. */
+  /** Sends a command to the shard of its keys. If the leader changes, the client runs it again for the time left. */
   forward(command: Command, call: ClientCall, shard: number, slots: readonly number[] | undefined): void {
-    const { forwarder, clock, limits } = this.#options
+    const { forwarder, clock } = this.#options
     const client = call.session
     const args = forwarder.retain(call.arguments)
     const sinceMs = clock.monotonic()
@@ -59,7 +58,7 @@ export class BlockedCommands {
       // A read can also outlive a leader that has died, unless no other was elected in time.
       const isLostRead =
         !command.mayWrite && wordOf(error).startsWith('CLUSTERDOWN') && !wordOf(error).endsWith(new NotRun().message)
-      return (isLostRead || wordOf(error) === leaderChangedText) && isOn(limits, 'keepBlocked') ? repeat() : error
+      return isLostRead || wordOf(error) === leaderChangedText ? repeat() : error
     }
     let to: Sink | undefined
     const sink: Sink = {
@@ -127,7 +126,7 @@ export class BlockedCommands {
       return isNull(reply) ? undefined : reply
     }
     // A pop may take from a key only while the keys before it are empty, which needs a transaction on all of them.
-    const hasPriorities = !isStream && !isMove && this.#requests.spansShards
+    const hasPriorities = !isStream && !isMove
     const runUpTo = (key: number) => run(keys.slice(0, keys.indexOf(key) + 1), key)
     const tryGroup = async (some: readonly number[]): Promise<Uint8Array | undefined> => {
       if (!hasPriorities || some[0] === keys[0]) return run(some)
@@ -209,8 +208,7 @@ class Tries {
 
 /** Makes a client whose shard has left this worker run its command again. Returns false if it gets an error instead. */
 export function repeatsWait({ command, arguments: args, session }: Wait, call: Call, waitedMs: number): boolean {
-  if (!isOn(call.limits, 'keepBlocked') || !call.server.isCluster || session.isLane || command.keys === undefined)
-    return false
+  if (!call.server.isCluster || session.isLane || command.keys === undefined) return false
   const denial = denialOf(command, args, session as Client, call)
   if (denial === undefined) session.deferred = shortened(command, args, waitedMs)
   else call.reply.raw(denial)

@@ -96,7 +96,7 @@ export class ClusterPlacement implements Placement {
     this.#server = server
     const { index = 0, ids = [], clientCount } = cluster.workers ?? {}
     this.#siblings = ids.filter((_, worker) => worker !== index)
-    this.workers = [wholeServer, ...this.#siblings.map((id) => this.#targetOf(id))]
+    this.workers = [wholeServer, ...this.#siblings.map((id) => this.targetOf(id))]
     this.numbering = { index, count: this.workers.length }
     this.clientCount = clientCount
     cluster.onStream((connection) => this.#accept(connection))
@@ -123,7 +123,7 @@ export class ClusterPlacement implements Placement {
   peers(): number[] {
     const { nodes, self } = this.map()
     const live = nodes.filter(({ id, isLive }) => isLive && id !== self && !this.#siblings.includes(id))
-    return [...this.workers.slice(1), ...live.map(({ id }) => this.#targetOf(id))]
+    return [...this.workers.slice(1), ...live.map(({ id }) => this.targetOf(id))]
   }
 
   servers(): number[] {
@@ -133,7 +133,7 @@ export class ClusterPlacement implements Placement {
     )
   }
 
-  #targetOf(id: string): number {
+  targetOf(id: string): number {
     if (!this.#targets.has(id)) this.#targets.set(id, wholeServer - this.#nodeIds.push(id))
     return this.#targets.get(id)!
   }

@@ -109,7 +109,8 @@ test('commands wait for an election, and get a specific error if there is none',
   const client = await cluster.connect('c')
   cluster.depose(0)
   assert.match(await ask(client, 'INCR s; INCR t', 3500), /^-CLUSTERDOWN the command had no effect.* :1$/)
-  assert.match(await ask(client, 'DEL s t', 3500), /^-UNCERTAIN/)
+  assert.match(await ask(client, 'DEL s t', 3500), /^-CLUSTERDOWN the command had no effect/)
+  assert.equal(await ask(client, 'GET t'), '1')
   assert.match(await ask(client, 'CLUSTER INFO'), /cluster_state:fail/)
   assert.equal(await ask(client, 'INCR s; INCR s', 1500), '')
   cluster.elect(0, 'a')
@@ -133,7 +134,7 @@ test('when a leader stops responding, reads move to the next one and writes are 
   assert.match(await ask(writer, 'INCR s', 5000), /^-UNCERTAIN .*did not reply in time/)
 })
 
-test('a leader change preserves watches and unblocks blocked clients', async (t) => {
+test('a leader change preserves watches and blocked clients', async (t) => {
   const cluster = await TestCluster.start(t)
   for (const name of ['a', 'c']) {
     const [watcher, waiter] = [await cluster.connect(name), await cluster.connect(name)]
@@ -145,8 +146,7 @@ test('a leader change preserves watches and unblocks blocked clients', async (t)
     await ask(watcher, 'WATCH s; SET s 2')
     await cluster.handOver(0)
     assert.equal(await ask(watcher, 'MULTI; SET s 3; EXEC; GET s'), '+OK +QUEUED *-1 2')
-    assert.match(replies(waiter), /^-UNBLOCKED/)
-    await ask(waiter, 'BLPOP {s}q 0')
+    assert.equal(replies(waiter), '')
     await ask(watcher, 'RPUSH {s}q x')
     assert.equal(replies(waiter), '*2 {s}q x')
   }
@@ -238,7 +238,7 @@ test('the write level reaches the leader from any node', async (t) => {
     const client = await cluster.connect(name)
     for (const level of ['one', 'all', 'quorum']) {
       await ask(client, `ORBIT.CONSISTENCY WRITE ${level}; GET s`)
-      for (const write of ['SET s 1', 'MULTI; INCR s; EXEC', 'DEL s t', `EVAL "redis.call('INCR', KEYS[1])" 1 s`]) {
+      for (const write of ['SET s 1', 'MULTI; INCR s; EXEC', 'DEL s {s}2', `EVAL "redis.call('INCR', KEYS[1])" 1 s`]) {
         cluster.levels.length = 0
         await ask(client, write)
         assert.deepEqual([...new Set(cluster.levels)], [level], `${write} on ${name}`)

@@ -1,4 +1,4 @@
-/** The limits, costs and failures behind `redis.compatible`. tests/redis/one-server.test.ts compares its replies. */
+/** The limits, costs and failures of commands across shards. tests/redis/one-server.test.ts compares its replies. */
 
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
@@ -13,14 +13,14 @@ import { TestCluster } from './cluster-suite.ts'
 import { startTestWorkers, type TestWorkersOptions } from './workers-suite.ts'
 
 async function start(context: TestContext, options: TestWorkersOptions = {}) {
-  const workers = await startTestWorkers({ limits: { compatible: true }, ...options })
+  const workers = await startTestWorkers(options)
   context.after(() => workers.close())
   return { workers, a: workers.keyOf(0), b: workers.keyOf(1), client: await workers.connect(0) }
 }
 
-async function startCluster(context: TestContext, setting = 'compatible'): Promise<TestCluster> {
+async function startCluster(context: TestContext, setting?: string): Promise<TestCluster> {
   const cluster = await TestCluster.start(context)
-  for (const name of ['a', 'b', 'c'])
+  for (const name of setting === undefined ? [] : ['a', 'b', 'c'])
     assert.equal(await ask(await cluster.connect(name), `CONFIG SET ${setting} yes`), '+OK')
   return cluster
 }
@@ -48,14 +48,6 @@ function before(router: Router, kind: string, step: () => unknown): void {
   }
 }
 
-test('a script that leaves its shard names the setting that allows it', async (context) => {
-  const { a, b, client } = await start(context, { limits: {} })
-  const script = ['EVAL', "return redis.call('INCR', ARGV[1])", 1, a, b]
-  assert.match(await client.call(...script), /non local key.*redis\.compatible = true/)
-  await ask(client, 'CONFIG SET compatible true')
-  assert.equal(await client.call(...script), ':1\r\n')
-})
-
 test('a script with many dependent steps finishes', async (context) => {
   const chain = "redis.call('SET', KEYS[1], 1) for i = 1, 200 do assert(redis.call('INCR', ARGV[1]) == i) end"
   const { a, b, client } = await start(context)
@@ -65,7 +57,7 @@ test('a script with many dependent steps finishes', async (context) => {
 
 for (const [where, connect] of Object.entries({
   'one shard': async (context: TestContext) => {
-    const alone = await startTestWorkers({ workers: 1, limits: { compatible: true } })
+    const alone = await startTestWorkers({ workers: 1 })
     context.after(() => alone.close())
     return alone.connect()
   },
@@ -101,15 +93,16 @@ test('EXEC across shards writes nothing once a watched key has changed, on any s
   }
 })
 
-test('the first CROSSSLOT logs the setting that avoids it', async (context) => {
-  const { workers, a, b, client } = await start(context, { limits: {} })
-  for (const _ of [1, 2])
-    assert.equal(await ask(client, `SUNION ${a} ${b}`), "-CROSSSLOT Keys in request don't hash to the same slot")
-  assert.equal(workers.log.filter((line) => /^warn .*redis\.compatible = true/.test(line)).length, 1)
+test('the settings that have become the rule can only be true', async (context) => {
+  const { client } = await start(context)
+  for (const name of ['cross-slot', 'scope-by-port', 'keep-blocked']) {
+    assert.equal(await ask(client, `CONFIG SET ${name} yes`), '+OK')
+    assert.match(await ask(client, `CONFIG SET ${name} no`), /^-ERR .*can only be true/)
+  }
 })
 
 test('the time limit of a script applies to each of its rounds', async (context) => {
-  const { workers, a, b, client } = await start(context, { limits: { compatible: true, scriptMs: 100 } })
+  const { workers, a, b, client } = await start(context, { limits: { scriptMs: 100 } })
   const monotonic = workers.clock.monotonic.bind(workers.clock)
   const { mock } = context.mock.method(Scripts.prototype, 'command')
   // Each command takes a millisecond.
@@ -147,7 +140,7 @@ test('a script empties a queue of 1,000 jobs on another shard in few rounds', as
 })
 
 test('a script that is stopped or exceeds a size limit writes on no shard', async (context) => {
-  const { a, b, client } = await start(context, { limits: { compatible: true, scriptInstructionsMax: 100_000 } })
+  const { a, b, client } = await start(context, { limits: { scriptInstructionsMax: 100_000 } })
   const both = "redis.call('SET', KEYS[1], 1) redis.call('SET', KEYS[2], 1)"
   assert.match(await client.call('EVAL', `${both} while true do end`, 2, a, b), /Script stopped/)
   for (const key of [a, b])
@@ -157,7 +150,7 @@ test('a script that is stopped or exceeds a size limit writes on no shard', asyn
 })
 
 test('a transaction across shards holds a limited amount of replies', async (context) => {
-  const { a, b, client } = await start(context, { limits: { compatible: true, outputBytesMax: 2 ** 20 } })
+  const { a, b, client } = await start(context, { limits: { outputBytesMax: 2 ** 20 } })
   const reads = `GET ${a}; `.repeat(8)
   assert.match(
     await ask(client, `SETRANGE ${a} 200000 x; MULTI; INCR ${b}; ${reads}EXEC; GET ${b}`),
@@ -261,7 +254,7 @@ test('by default, a transaction that a failover has aborted waits for the new le
 })
 
 test('a blocked client keeps its deadline through a handover', async (context) => {
-  const cluster = await startCluster(context, 'keep-blocked')
+  const cluster = await startCluster(context)
   const waiters = [await cluster.connect('a'), await cluster.connect('c')]
   for (const waiter of waiters) waiter.send('BLPOP s 2\r\nPING\r\n')
   await cluster.pass(1000)
@@ -326,7 +319,7 @@ test('notifications can be on from startup', async (context) => {
 })
 
 test('a script that would loop on a guessed reply gets the true one after little work', async (context) => {
-  const { a, b, client } = await start(context, { limits: { compatible: true, scriptInstructionsMax: 10_000_000 } })
+  const { a, b, client } = await start(context, { limits: { scriptInstructionsMax: 10_000_000 } })
   const ticks = context.mock.method(Scripts.prototype, 'tick')
   const loop = "local step = redis.call('GET', KEYS[2]) or 0 local at = 0 while at < 10 do at = at + step end return at"
   await ask(client, `SET ${b} 3`)
@@ -378,7 +371,7 @@ test('scripts and transactions count the subscribers of every server, without le
 })
 
 test('subscribers get concurrent messages in one order, also after the first server has gone', async (context) => {
-  const cluster = await startCluster(context)
+  const cluster = await startCluster(context, 'ordered-effects')
   const subscribers = [await cluster.connect('b'), await cluster.connect('c')]
   const publishers = [await cluster.connect('b'), await cluster.connect('c')]
   await ask(publishers[0], 'CONFIG SET notify-keyspace-events E$')

@@ -5,7 +5,6 @@ import { type TestContext, test } from 'node:test'
 import { Random } from '@orbitkv/base'
 import { Router } from '@orbitkv/routing'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
-import { PartRunner } from '../server/part-runner.ts'
 import { TestClient } from '../server/server-suite.ts'
 import { startTestWorkers, type TestWorkersOptions } from './workers-suite.ts'
 
@@ -34,7 +33,7 @@ function flat(reply: string): string {
 }
 
 test('a transaction divides its commands among shards and keeps the order of replies', async (context) => {
-  const { workers, keys, client } = await start(context)
+  const { keys, client } = await start(context)
   const [a, b, c, d] = keys
   const reply = await exec(
     client,
@@ -49,8 +48,7 @@ test('a transaction divides its commands among shards and keeps the order of rep
   assert.equal(flat(await client.call('MSETNX', a, '1', c, '1')), ':0')
   assert.equal(flat(await client.call('MSETNX', a, '1', d, '1')), ':1')
   assert.match(await client.call('MSET', a, '1', d), /^-ERR wrong number of arguments/)
-  assert.match(await client.call('EVAL', 'return 1', '2', a, d), /^-CROSSSLOT/)
-  assert.match(workers.log.pop()!, /redis\.compatible/)
+  assert.match(await client.call('EVAL', 'return 1', '2', a, d), /^:1/)
 })
 
 test('a value that one shard would reject leaves all shards unchanged', async (context) => {
@@ -58,12 +56,12 @@ test('a value that one shard would reject leaves all shards unchanged', async (c
   const large = 'x'.repeat(1024 * 1024)
   assert.match(await client.call('MSET', keys[0], '1', keys[3], `${large}x`), /^-ERR the value has 1048577 bytes/)
   assert.equal(flat(await client.call('EXISTS', ...keys)), ':0')
-  // A value that grows too large fails only its own command, and its locks are released.
+  // A value that grows too large fails the whole transaction, and its locks are released.
   assert.match(
     await exec(client, ['SET', keys[0], '1'], ['SET', keys[3], large], ['APPEND', keys[3], 'x']),
-    /^\*3 \+OK \+OK -ERR/,
+    /^-EXECABORT .*the value has 1048577 bytes/,
   )
-  assert.equal(flat(await client.call('STRLEN', keys[3])), `:${large.length}`)
+  assert.equal(flat(await client.call('EXISTS', ...keys)), ':0')
 })
 
 test('a change to a watched key on any shard aborts the transaction', async (context) => {
@@ -103,7 +101,7 @@ test('a watched key that expires after the vote is changed as it was, and still 
   assert.equal(flat(await client.call('EXISTS', a, b)), ':0')
 })
 
-test('large watched keys are not copied, and a slow commit leaves them the expiry that its commands would', async (context) => {
+test('a slow commit leaves large watched keys the expiry that its commands would', async (context) => {
   const { keys, client, other: listener } = await startWithSlowCommits(context, 60_000)
   const [text, hash, queue, replaced] = keys
   for (const key of [hash, replaced]) await client.call('HSET', key, ...manyFields)
@@ -111,7 +109,6 @@ test('large watched keys are not copied, and a slow commit leaves them the expir
   await client.call('RPUSH', queue, ...manyFields)
   for (const key of [text, hash, queue, replaced]) await client.call('EXPIRE', key, '30')
   await client.call('WATCH', text, hash, queue, replaced)
-  const pieces = context.mock.method(PartRunner.prototype, 'runPiece').mock
   const script = "redis.call('PUBLISH', 'news', 'once') return redis.call('HINCRBY', KEYS[1], 'n', 1)"
   await listener.call('SUBSCRIBE', 'news')
   const commands = [
@@ -121,7 +118,6 @@ test('large watched keys are not copied, and a slow commit leaves them the expir
     ['RPUSH', queue, 'last'],
   ]
   assert.match(await exec(client, ...commands, ['SET', replaced, 'new']), /^\*5 /)
-  assert.equal(pieces.calls.filter((call) => call.arguments[0].words[0] === 'dump').length, 0)
   assert.equal(flat(await client.call('EXISTS', text, hash, queue)), ':0')
   assert.equal(flat(await client.call('GET', replaced)), 'new')
   assert.equal(listener.received.match(/once/g)?.length, 1)

@@ -8,21 +8,19 @@ import { encodeText } from '@orbitkv/bytes'
 import { Intake, Job, type Reply, routingErrors } from '@orbitkv/routing'
 import { hasRoomForTransactions, ticketFor } from '@orbitkv/transactions'
 import { systemUser } from '../access/built-in-users.ts'
-import { isOn, rehearsalMsMax } from '../config.ts'
-import type { Client, ClientCall } from '../connection/client.ts'
+import { rehearsalMsMax } from '../config.ts'
+import type { Client } from '../connection/client.ts'
 import type { Sink } from '../connection/reply-slot.ts'
-import type { Command } from '../core/command.ts'
 import type { ScriptRunner } from '../core/services.ts'
 import type { LocalShard } from '../core/shard.ts'
-import { nameOf, type Transaction, type Watched } from '../core/transaction.ts'
+import type { Transaction, Watched } from '../core/transaction.ts'
 import { lockedText, unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
-import { CommandError } from '../protocol/command-error.ts'
 import { storeErrorText } from '../protocol/store-errors.ts'
 import { latin1 } from '../protocol/text.ts'
 import type { Forwarder, ForwarderOptions, Request, Sender } from './forwarder.ts'
 import { loadingByte, NotRun } from './lane.ts'
 import { list } from './merge.ts'
-import { commonShard, slotOfText } from './routed-keys.ts'
+import { commonShard } from './routed-keys.ts'
 import { type ExecResult, type RedisRequest, serviceName, type Words, type Work, wordsOf } from './shard-messages.ts'
 
 export interface CrossShardOptions extends ForwarderOptions {
@@ -56,34 +54,15 @@ class WriteJob extends Job {
 export class CrossShardRequests {
   readonly #options: CrossShardOptions
   readonly #intake: Intake
-  #hasAdvised = false
 
   constructor(options: CrossShardOptions) {
     this.#options = options
-    this.#intake = new Intake(options.clock, { hasRoom: () => hasRoomForTransactions(options.placement.router!) })
-  }
-
-  /** Whether any command or script may use keys of several shards. */
-  get spansShards(): boolean {
-    const { limits, placement } = this.#options
-    return isOn(limits, 'crossSlot') && placement.router !== undefined
-  }
-
-  refusal(call: ClientCall, crossSlotText: string): CommandError {
-    this.advise(call)
-    return new CommandError(crossSlotText)
-  }
-
-  /** Clients match the text of a CROSSSLOT reply, so its remedy goes to the log, once. */
-  advise({ server, limits }: ClientCall): void {
-    if (this.#hasAdvised || isOn(limits, 'crossSlot')) return
-    this.#hasAdvised = true
-    server.log('warn', 'a client got CROSSSLOT; give its keys one hash tag, or set redis.compatible = true')
+    this.#intake = new Intake(options.clock, { hasRoom: () => hasRoomForTransactions(options.placement.router) })
   }
 
   /** Whether scripts and transactions without keys go to the leader of the only shard, where they can reach every key. */
   get hasOneShard(): boolean {
-    return this.spansShards && this.#options.placement.slots.shards.length === 1
+    return this.#options.placement.slots.shards.length === 1
   }
 
   /**
@@ -91,13 +70,12 @@ export class CrossShardRequests {
    * shard that a script reaches, which a lane cannot tell it.
    */
   shardFor({ leavesShard, revisions }: Client, slots: readonly number[], hasScript: boolean): number | undefined {
-    const needsRevisions = hasScript && revisions !== undefined && this.spansShards && !this.hasOneShard
+    const needsRevisions = hasScript && revisions !== undefined && !this.hasOneShard
     return leavesShard || needsRevisions ? undefined : commonShard(this.#options.placement.slots, slots)
   }
 
-  /** Returns what runs a forwarded request as a transaction after a split. That is safe only if later commands wait for it. */
+  /** Returns what runs a forwarded request as a transaction after a split. The forwarder makes later commands wait for it. */
   divider(client: Client, run: (sender: Sender) => Promise<Uint8Array>): Request['divide'] {
-    if (!this.spansShards || !isOn(this.#options.limits, 'orderedEffects')) return undefined
     return (sink, sender) => this.answer(client, () => run(sender), sink)
   }
 
@@ -123,22 +101,6 @@ export class CrossShardRequests {
     return done.then(({ replies, refusal }) => replies?.[0] ?? errorReply(refusal!), failureReply)
   }
 
-  /**
-   * Runs MSET or MSETNX across shards. MSETNX runs as an MSET that watches its keys and aborts if any of them exists.
-   */
-  mset(command: Command, { arguments: args, session: client }: ClientCall, slot: number): void {
-    const isConditional = command.name === 'msetnx'
-    const work = this.#workOf(client, [['MSET', ...wordsOf(args).slice(1)]])
-    for (let index = 1; isConditional && index < args.count; index += 2) {
-      work.watched.push([nameOf(client.database, args.bytes, args.start(index), args.end(index)), 0])
-    }
-    this.answer(client, async () => {
-      const { replies, refusal } = await this.#exec(client, slot, work)
-      if (refusal !== undefined) return errorReply(refusal)
-      return isConditional ? encodeText(replies === undefined ? ':0\r\n' : ':1\r\n') : replies![0]
-    })
-  }
-
   #workOf({ database, protocol, user }: Sender, commands: Words[]): Work {
     const { requests } = this.#options
     const name = user.allowsAll && !requests.auditsDeletes ? undefined : user.name
@@ -146,24 +108,18 @@ export class CrossShardRequests {
       database,
       protocol,
       user: user === systemUser ? undefined : name,
-      commands: this.#withSources(commands),
+      commands: commands.map((words) => this.#withSource(words)),
       watched: [],
     }
   }
 
-  /** A shard may be on a worker that has not seen a script, so its first EVALSHA of each script becomes an EVAL. */
-  #withSources(commands: readonly Words[]): Words[] {
-    const { scripts, placement } = this.#options
-    const sent = new Set<string>()
-    return commands.map((words) => {
-      const [name, digest, keyCount, key = ''] = words
-      const source = /^evalsha/i.test(name) ? scripts.find(digest)?.source : undefined
-      if (source === undefined) return words
-      const use = `${digest} ${keyCount} ${keyCount === '0' ? '' : placement.slots.shardOfSlot(slotOfText(key))}`
-      if (sent.has(use) && !this.spansShards) return words
-      sent.add(use)
-      return [name.replace(/sha/i, ''), latin1(source, 0, source.length), ...words.slice(2)]
-    })
+  /** The coordinator may be on a worker that has not seen a script, so an EVALSHA becomes an EVAL. */
+  #withSource(words: Words): Words {
+    const [name, digest] = words
+    const source = /^evalsha/i.test(name) ? this.#options.scripts.find(digest)?.source : undefined
+    return source === undefined
+      ? words
+      : [name.replace(/sha/i, ''), latin1(source, 0, source.length), ...words.slice(2)]
   }
 
   /** A transaction that has waited for its turn still gets its whole time, so that its outcome is not left uncertain. */
@@ -171,7 +127,7 @@ export class CrossShardRequests {
     const { placement, limits, clock } = this.#options
     // The caller must outwait a rehearsal, and its last round and commit, or it would deny a write that follows.
     const mayRunLong = !placement.isCluster || work.commands.some(([name]) => /^eval/i.test(name))
-    const runMs = this.spansShards && mayRunLong ? 2 * rehearsalMsMax(limits) : 0
+    const runMs = mayRunLong ? 2 * rehearsalMsMax(limits) : 0
     const job = new WriteJob(clock.now())
     const isMset = work.commands.length === 1 && /^mset$/i.test(work.commands[0][0])
     if (isMset) client.onReset?.(() => job.abandon())
@@ -188,11 +144,10 @@ export class CrossShardRequests {
   /** A transaction that was aborted because a shard lost its leader is sent again, until the cluster timeout. */
   async #send(client: Sender, slot: number, work: Work, runMs: number, job: WriteJob): Promise<ExecResult> {
     const { placement, limits, clock } = this.#options
-    const router = placement.router!
+    const { router } = placement
     const options = { acknowledgement: client.acknowledgement, timeoutMs: limits.clusterTimeoutMs, runMs, job }
     const timeoutMs = options.timeoutMs + runMs
-    const kind = this.spansShards ? 'rehearse' : 'exec'
-    const request = { kind, work, ticket: ticketFor(router, job), arrivedMs: job.arrivedMs } as const
+    const request = { kind: 'rehearse', work, ticket: ticketFor(router, job), arrivedMs: job.arrivedMs } as const
     for (const deadlineMs = clock.monotonic() + limits.clusterTimeoutMs; ; await clock.sleep(retryMs)) {
       try {
         const { value, revision } = await (client.shard === undefined
@@ -215,7 +170,7 @@ export class CrossShardRequests {
     { acknowledgement }: Sender,
   ): Promise<Reply<ExecResult>> {
     if (isStopped) throw new NotRun()
-    const host = this.#options.placement.router!.locator.locate(shard, 'leader')!
+    const host = this.#options.placement.router.locator.locate(shard, 'leader')!
     try {
       return (await host.call({
         shard,

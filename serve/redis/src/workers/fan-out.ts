@@ -8,24 +8,25 @@ import { listsKeys } from '../access/key-uses.ts'
 import { requestedDenialCount } from '../commands/acl.ts'
 import { killClients, noSuchClient } from '../commands/client.ts'
 import { hiddenArguments, requestedSlowLogCount } from '../commands/slowlog.ts'
-import { isOn } from '../config.ts'
 import type { Client, ClientCall } from '../connection/client.ts'
 import type { Sink } from '../connection/reply-slot.ts'
 import type { Command } from '../core/command.ts'
-import { isOnAnnouncedPort, isOnPlainPort, isOnWorkerPort } from '../core/ports.ts'
+import { isOnPlainPort, isOnWorkerPort } from '../core/ports.ts'
 import type { MergeKind } from '../core/spread.ts'
 import { isRefusal, unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { elementsOf, isError, wordOf } from '../protocol/reply-reader.ts'
+import { latin1 } from '../protocol/text.ts'
 import type { Forwarder, Request, Sender } from './forwarder.ts'
 import { Gather } from './gather.ts'
 import { discardReply, type Lane, NotRun } from './lane.ts'
 import { laneCommand } from './lane-command.ts'
 import type { Lanes } from './lanes.ts'
-import { asStandalone, inKeyOrder, integer, list, mergeReplies, withRunId, withWorkerScope } from './merge.ts'
+import { asStandalone, asWorker, inKeyOrder, integer, list, mergeReplies } from './merge.ts'
 import type { Placement } from './placement.ts'
 import { type Words, wordsOf } from './shard-messages.ts'
 import { isOfAllKeys } from './spread.ts'
+import type { SubscriberCounts } from './subscriber-counts.ts'
 
 type Merge = (replies: readonly Uint8Array[]) => Uint8Array
 
@@ -44,23 +45,21 @@ export class FanOut {
     this.#forwarder = forwarder
   }
 
-  /** Splits a command whose arguments are all keys, and sends each shard its own keys. */
-  split({ isWrite }: Command, call: ClientCall, kind: 'agg_sum' | 'in_key_order', whole: Sink): void {
+  /** Sends each shard its own keys of a WATCH. `whole` gets their revisions, in the order of the keys. */
+  watch(call: ClientCall, whole: Sink): void {
     const client = call.session
     const args = this.#forwarder.retain(call.arguments)
-    const sum = mergerOf('agg_sum', call)
     const send = (keyIndexes: readonly number[], sink: Sink, sender?: Sender): void => {
       const slots = keyIndexes.map((index) => slotOf(args.bytes, args.start(index), args.end(index)))
       const groups = [...Map.groupBy(keyIndexes.keys(), (i) => this.#placement.slots.shardOfSlot(slots[i]))]
-      const order = (): number[][] => groups.map(([, indexes]) => indexes.map((i) => i + 1))
-      const merge: Merge = kind === 'in_key_order' ? (replies) => inKeyOrder(replies, order()) : sum
-      const gather = gatherShards(groups.length, isWrite, sink, merge)
+      const order = groups.map(([, indexes]) => indexes.map((i) => i + 1))
+      const gather = new Gather(groups.length, sink, (replies) => inKeyOrder(replies, order))
       for (const [part, [shard, indexes]] of groups.entries()) {
         const own = indexes.map((i) => keyIndexes[i])
         const request: Request = {
           shard,
           slots: indexes.map((i) => slots[i]),
-          isWrite,
+          isWrite: false,
           needsUser: false,
           write: (lane, to) => lane.send(args, to, own),
           divide: (to, its) => send(own, to, its),
@@ -113,10 +112,9 @@ export class FanOut {
     return shards.flatMap(({ id, leader }) => (leader === self ? id : [])).sort((a, b) => a - b)
   }
 
-  /** Runs a command for all workers whose scope `scopeByPort` changes. Returns false for any other. */
+  /** Runs a command for all workers whose scope depends on the port. Returns false for any other. */
   byPort({ group, name, fullName }: Command, call: ClientCall, kind: MergeKind): boolean {
     const { arguments: args, session: client } = call
-    if (!isOn(call.limits, 'scopeByPort')) return false
     const { self, workers } = this.#placement
     const words = wordsOf(args)
     const events = words.findIndex((word, i) => i % 2 === 0 && word.toLowerCase() === 'notify-keyspace-events')
@@ -189,25 +187,22 @@ export class FanOut {
   }
 
   /**
-   * Sends PUBLISH to every server. As in Redis Cluster, the reply counts only this node's subscribers and does not wait
-   * for other nodes, unless a setting needs their replies.
+   * Sends PUBLISH to every server. The reply does not wait for other nodes, since one may be silent. It counts the subscribers that
+   * they have announced, except on a worker's port, where it counts only this node's as Redis Cluster does.
    */
-  publish(call: ClientCall): boolean {
+  publish({ name }: Command, call: ClientCall, subscribers: SubscriberCounts): boolean {
     const { isCluster, workers } = this.#placement
-    const countsAll = isOn(call.limits, 'scopeByPort')
-    if (isCluster && (countsAll || isOn(call.limits, 'orderedEffects')) && !isOnWorkerPort(call)) {
-      const sum = mergerOf('agg_sum', call)
-      this.#toEveryServer(call.session, wordsOf(call.arguments), this.#forwarder.reserve(call.session), (replies) =>
-        sum(countsAll ? replies : replies.slice(0, workers.length)),
-      )
-      return true
-    }
     if (isCluster) {
       const elsewhere = this.#placement.peers().filter((peer) => !workers.includes(peer))
       this.#lanes.broadcast((lane) => lane.send(call.arguments, discardReply), elsewhere)
       if (workers.length === 1) return false
     }
-    this.#toServers(call, workers, this.#forwarder.reserve(call.session), mergerOf('agg_sum', call))
+    const sum = mergerOf('agg_sum', call)
+    const { arguments: args } = call
+    const countsAll = isCluster && !isOnWorkerPort(call)
+    const count = countsAll ? subscribers.countOnOtherNodes(name, latin1(args.bytes, args.start(1), args.end(1))) : 0
+    const merge: Merge = count === 0 ? sum : (replies) => sum([...replies, integer(count)])
+    this.#toServers(call, workers, this.#forwarder.reserve(call.session), merge)
     return true
   }
 
@@ -238,9 +233,8 @@ function mergerOf(kind: MergeKind, call: ClientCall): Merge {
   const entriesMax =
     kind === 'newest' ? requestedSlowLogCount(call) : kind === 'youngest' ? requestedDenialCount(call) : undefined
   const merge: Merge = (replies) => mergeReplies(kind, replies, (below) => random.below(below), entriesMax)
-  if (kind === 'info' && isOnWorkerPort(call))
-    return (replies) => withWorkerScope(withRunId(merge(replies), call.server.runId))
-  if (kind === 'info' && isOnAnnouncedPort(call)) return (replies) => withRunId(merge(replies), call.server.runId)
+  const { workerRunId, address } = call.server
+  if (kind === 'info' && isOnWorkerPort(call)) return (replies) => asWorker(merge(replies), workerRunId, address.port)
   if (kind === 'info' && isOnPlainPort(call)) return (replies) => asStandalone(merge(replies))
   // The other workers answer without knowing who asks.
   const hidesArguments = kind === 'newest' && !call.server.access.mayReadAll(call.session.user)

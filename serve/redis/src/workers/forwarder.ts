@@ -10,7 +10,7 @@ import { encodeText } from '@orbitkv/bytes'
 import type { SlotMap } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import { unknownRevision } from '@orbitkv/shard'
-import { isOn, type RedisLimits } from '../config.ts'
+import type { RedisLimits } from '../config.ts'
 import type { Client } from '../connection/client.ts'
 import type { Inbox } from '../connection/inbox.ts'
 import { ReplyOrder, type ReplySlot, type Sink } from '../connection/reply-slot.ts'
@@ -131,7 +131,7 @@ export class Forwarder {
         sink.feed(bytes, start, end, isLast)
       },
       fail: (error) => {
-        if (!hasTurn && map.version !== placement.slots.version && isOn(limits, 'orderedEffects')) {
+        if (!hasTurn && map.version !== placement.slots.version) {
           hasTurn = true
           sink = this.#retryInTurn(client, sink, () => retrying.fail(error))
           return

@@ -55,7 +55,7 @@ export class KeyWaits {
   }
 
   #poll(name: string, queue: Queue): Promise<KeyState | undefined | 'interrupted'> {
-    const router = this.#placement.router!
+    const { router } = this.#placement
     const key = name.slice(1)
     const [first, ...others] = new Set(queue.seen.values())
     const seen = others.length === 0 ? first : -1

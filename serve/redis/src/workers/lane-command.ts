@@ -7,11 +7,9 @@ import { textOf } from '@orbitkv/access'
 import { systemUser, unauthenticatedUser } from '../access/built-in-users.ts'
 import type { Call } from '../core/command.ts'
 import type { ScanPosition } from '../core/scan-positions.ts'
-import type { Script, ScriptRunner } from '../core/services.ts'
 import { hasLostSession } from '../core/shard.ts'
 import { sessionLostText } from '../protocol/cluster-errors.ts'
 import { latin1 } from '../protocol/text.ts'
-import { unlessInvalid } from '../scripts/script.ts'
 import type { Lanes } from './lanes.ts'
 import { wordsOf } from './shard-messages.ts'
 
@@ -27,10 +25,6 @@ export async function sendScans(lanes: Lanes, positions: readonly ScanPosition[]
   const replies: Promise<unknown>[] = []
   lanes.broadcast((lane) => replies.push(new Promise((done) => lane.sendWords(words, { feed: done, fail: done }))))
   await Promise.all(replies)
-}
-
-export function cacheScript(scripts: ScriptRunner, source: Uint8Array): Script | undefined {
-  return unlessInvalid(() => scripts.load(source, false))
 }
 
 export function runLaneCommand({ arguments: args, owner, reply, server, session }: Call): void {
@@ -54,7 +48,10 @@ export function runLaneCommand({ arguments: args, owner, reply, server, session 
       server.inheritedScans.add([Number(args.text(index)), args.copy(index + 1)])
     reply.ok()
   } else if (args.count === 3 && args.is(1, 'SCRIPT')) {
-    cacheScript(server.scripts, args.copy(2))
+    server.scripts.keep(args.copy(2))
+    reply.ok()
+  } else if (args.count === 3 && args.is(1, 'MONITORED')) {
+    server.monitors.relay(wordsOf(args)[2])
     reply.ok()
   } else if (args.count === 2 && args.is(1, 'PATTERNS')) {
     reply.array(server.channels.patternCount)

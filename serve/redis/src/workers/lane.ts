@@ -110,14 +110,15 @@ export class Lane {
     return this.#used > laneBytesMax
   }
 
-  /** Queues a command with all its arguments, or with only its name and the arguments at the indexes in `indexes`. */
-  send(args: Arguments, sink: Sink, indexes?: readonly number[]): void {
+  /** Queues a command with all its arguments, or with only those at `indexes`. `name` replaces its name. */
+  send(args: Arguments, sink: Sink, indexes?: readonly number[], name?: Uint8Array): void {
     const { bytes } = args
     const count = indexes === undefined ? args.count : indexes.length + 1
-    let needed = headerBytes
+    let needed = headerBytes + (name?.length ?? 0)
     for (let i = 0; i < count; i++) needed += headerBytes + args.length(indexOf(i, indexes))
     this.#begin(needed, count)
-    for (let i = 0; i < count; i++) {
+    if (name !== undefined) this.#argument(name, 0, name.length)
+    for (let i = name === undefined ? 0 : 1; i < count; i++) {
       const index = indexOf(i, indexes)
       this.#argument(bytes, args.start(index), args.end(index))
     }

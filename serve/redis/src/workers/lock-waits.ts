@@ -2,7 +2,6 @@
 
 import { hasCode } from '@orbitkv/base'
 import type { Shard, Unlock } from '@orbitkv/shard'
-import { isOn } from '../config.ts'
 import type { ClientCall, LockWait } from '../connection/client.ts'
 import type { Command } from '../core/command.ts'
 import { lockedText } from '../protocol/cluster-errors.ts'
@@ -64,7 +63,7 @@ export function waitsForLocks(
   const request: Promise<Unlock | undefined> = isOfAllKeys ? locks.barrier() : locks.acquire(slots, keys)
   client.lockWait = wait
   // A script may hold these slots for long, and the commands behind this one on its lane may be for others.
-  if (client.reportsLoads && isOn(call.limits, 'crossSlot')) call.reply.raw(Uint8Array.of(loadingByte))
+  if (client.reportsLoads) call.reply.raw(Uint8Array.of(loadingByte))
   call.server.defer(command, call, request.then(granted, refused))
   return true
 }

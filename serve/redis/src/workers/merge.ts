@@ -59,14 +59,17 @@ export function asStandalone(info: Uint8Array): Uint8Array {
   return isError(info) ? info : joined(info, textOf(info).replace('redis_mode:cluster', 'redis_mode:standalone'))
 }
 
-/** Tells a command that reads every key that this port lists only the shards of one worker. */
-export function withWorkerScope(info: Uint8Array): Uint8Array {
-  return isError(info) ? info : joined(info, textOf(info).replace(/^orbitkv_shards:/m, 'orbitkv_scope:worker\r\n$&'))
-}
-
-/** Cluster clients drop a node whose run ID is that of another, so each worker's port reports that worker's. */
-export function withRunId(info: Uint8Array, runId: string): Uint8Array {
-  return isError(info) ? info : joined(info, textOf(info).replace(/^run_id:\w+/m, `run_id:${runId}`))
+/**
+ * Gives INFO the identity of one worker, since cluster clients drop a node whose run ID is that of another. The scope tells a
+ * command that reads every key that this port lists only that worker's shards.
+ */
+export function asWorker(info: Uint8Array, runId: string, port: number): Uint8Array {
+  if (isError(info)) return info
+  const text = textOf(info)
+    .replace(/^orbitkv_shards:/m, 'orbitkv_scope:worker\r\n$&')
+    .replace(/^(run_id|master_replid):\w+/gm, `$1:${runId}`)
+    .replace(/^tcp_port:\d+/m, `tcp_port:${port}`)
+  return joined(info, text)
 }
 
 const numbers = [0x3a]

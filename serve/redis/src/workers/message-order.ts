@@ -39,11 +39,6 @@ export class MessageOrder {
     return this.#queuedBytes > laneBytesMax
   }
 
-  /** Sends a message to the other servers without a turn, as clusters before version 5 must. */
-  relay(words: Words): Promise<void> {
-    return this.#messages.taken(this.#messages.send(this.#options.placement.peers(), words))
-  }
-
   /** Resolves once every server has queued the message for its subscribers, or is late. */
   publish(words: Words): Promise<Replies> {
     return new Promise((done) => {

@@ -26,8 +26,7 @@ export function runInPieces(
   if (name.startsWith('mset') && words.length % 2 === 1) {
     const exists = name === 'msetnx' ? keys.map((key) => wordOf(run(['exists', words[key]]))) : undefined
     if (exists?.includes('1')) return integer(0)
-    const values = new Map(keys.map((key) => [words[key], words[key + 1]]))
-    const replies = Array.from(values, (pair) => run(['set', ...pair]))
+    const replies = keys.map((key) => run(['set', words[key], words[key + 1]]))
     return exists === undefined ? replies[0] : integer(1)
   }
   if (popsFromAnyKey.has(name) || name.endsWith('mpop')) {

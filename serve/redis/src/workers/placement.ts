@@ -1,7 +1,7 @@
 /** Where shards and other servers are, and how to reach them. A target is a shard id, or a number that stands for a server. */
 
 import type { Topology } from '@orbitkv/routing'
-import { type Router, SlotMap, shardCountMax } from '@orbitkv/routing'
+import { type Router, type SlotMap, shardCountMax } from '@orbitkv/routing'
 import type { Connection } from '@orbitkv/runtime'
 import type { ClientCount } from '../connection/client-count.ts'
 import type { ClusterMap } from '../core/cluster-map.ts'
@@ -11,8 +11,8 @@ export interface Placement {
   /** Whether shards have replicas and change leaders. */
   readonly isCluster: boolean
   readonly slots: SlotMap
-  /** The router for calls to the shards' services. Without it, no command can span shards. */
-  readonly router: Router | undefined
+  /** The router for calls to the shards' services. */
+  readonly router: Router
   /** The target that stands for this server. */
   readonly self: number
   /** The targets of all servers in this process, including this one. */
@@ -23,6 +23,8 @@ export interface Placement {
   readonly clientCount: ClientCount | undefined
   /** Returns the targets of all other servers, in this process or in the cluster. */
   peers(): readonly number[]
+  /** Returns the target of the server that has this ID in the map. */
+  targetOf(id: string): number
   /** Returns this server and its peers, in an order that all of them share. */
   servers(): readonly number[]
   /**
@@ -55,13 +57,9 @@ export interface WorkerOptions {
  * Builds the placement for the workers of one process, outside a cluster. A server's target is the ID of its first
  * shard.
  */
-export function workerPlacement(
-  { shard, topology, connect, clientCount }: WorkerOptions,
-  layout: 'server-per-shard' | 'server-per-worker',
-  router?: Router,
-): Placement {
-  const slots = router?.slots ?? SlotMap.even(topology().shardCount)
-  const workers = layout === 'server-per-shard' ? slots.shards : topology().workers.map(({ shards }) => shards[0]!)
+export function workerPlacement({ shard, topology, connect, clientCount }: WorkerOptions, router: Router): Placement {
+  const { slots } = router
+  const workers = topology().workers.map(({ shards }) => shards[0]!)
   const peers = workers.filter((other) => other !== shard)
   return {
     isCluster: false,
@@ -72,6 +70,7 @@ export function workerPlacement(
     numbering: { index: shard, count: topology().shardCount },
     clientCount,
     peers: () => peers,
+    targetOf: (id) => workers[topology().workers.findIndex((worker) => worker.id === id)],
     servers: () => workers,
     connect,
     nearbyReplica: () => undefined,

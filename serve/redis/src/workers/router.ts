@@ -15,9 +15,10 @@ import { isOn } from '../config.ts'
 import { Client, type ClientCall } from '../connection/client.ts'
 import type { Gate } from '../connection/gate.ts'
 import type { Sink } from '../connection/reply-slot.ts'
-import { type Channels, subscriptionKinds } from '../core/channels.ts'
+import type { Channels } from '../core/channels.ts'
 import { leaderOf } from '../core/cluster-map.ts'
 import type { Command, CommandRouter } from '../core/command.ts'
+import type { Monitors } from '../core/monitors.ts'
 import { isOnWorkerPort } from '../core/ports.ts'
 import type { ScriptRunner } from '../core/services.ts'
 import { hasLostSession, isAdmitted, type LocalShard } from '../core/shard.ts'
@@ -26,6 +27,7 @@ import { lockedText } from '../protocol/cluster-errors.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { BlockedCommands } from './blocked-commands.ts'
 import { CrossShardRequests } from './cross-shard.ts'
+import { CrossShardReads } from './cross-shard-reads.ts'
 import { targetOf, waitsForEffects } from './effect-order.ts'
 import { FanOut } from './fan-out.ts'
 import { Forwarder, type ForwarderOptions } from './forwarder.ts'
@@ -39,15 +41,8 @@ import { cursorShard, type Placement } from './placement.ts'
 import { commonShard, crossSlot, indexesOfKeys, isOneSlot, slotsOfKeys, slotsOfTransaction } from './routed-keys.ts'
 import { wordsOf } from './shard-messages.ts'
 import { SharedScripts } from './shared-scripts.ts'
-import {
-  allShardsError,
-  changesConnection,
-  isOfAllKeys,
-  popsFromAnyKey,
-  runsOtherCommands,
-  spreadOf,
-} from './spread.ts'
-import { SubscriberCounts } from './subscriber-counts.ts'
+import { allShardsError, changesConnection, isOfAllKeys, runsOtherCommands, spreadOf } from './spread.ts'
+import { countedKinds, SubscriberCounts } from './subscriber-counts.ts'
 import { RoutedTransactions } from './transactions.ts'
 
 export interface RouterOptions extends ForwarderOptions, LanesOptions {
@@ -55,6 +50,7 @@ export interface RouterOptions extends ForwarderOptions, LanesOptions {
   readonly scripts: ScriptRunner
   readonly gate: Gate
   readonly channels: Channels
+  readonly monitors: Monitors
   readonly shards: { readonly home: LocalShard; get(id: number): LocalShard | undefined }
   /**
    * Selects the shard on which the current command runs. If `level` is given, the reply waits for that shard to commit
@@ -65,8 +61,7 @@ export interface RouterOptions extends ForwarderOptions, LanesOptions {
 
 const scriptKeyIndex = 3
 const noSlots: readonly number[] = []
-const nonLocalKey =
-  'ERR Script attempted to access a non local key in a cluster node; set redis.compatible = true to allow that'
+const nonLocalKey = 'ERR Script attempted to access a non local key in a cluster node'
 
 export class Router implements CommandRouter {
   readonly lanes: Lanes
@@ -77,6 +72,7 @@ export class Router implements CommandRouter {
   readonly #forwarder: Forwarder
   readonly #fanOut: FanOut
   readonly #crossShard: CrossShardRequests
+  readonly #reads: CrossShardReads
   readonly #blocked: BlockedCommands
   readonly #scripts: SharedScripts
   readonly #transactions: RoutedTransactions
@@ -90,11 +86,12 @@ export class Router implements CommandRouter {
     this.#placement = options.placement
     this.lanes = new Lanes(options)
     this.messages = new MessageOrder(options, this.lanes)
-    this.subscribers = new SubscriberCounts(options, this.lanes, options.channels)
+    this.subscribers = new SubscriberCounts(options, this.lanes, options.channels, options.monitors)
     this.#forwarder = new Forwarder(options, this.lanes)
     this.#fanOut = new FanOut(options.placement, this.lanes, this.#forwarder)
     const forwarder = this.#forwarder
     this.#crossShard = new CrossShardRequests({ ...options, forwarder })
+    this.#reads = new CrossShardReads({ ...options, forwarder }, this.#crossShard)
     this.#blocked = new BlockedCommands({ ...options, forwarder }, this.#crossShard)
     this.#scripts = new SharedScripts(options.scripts, this.lanes)
     this.#transactions = new RoutedTransactions({
@@ -103,7 +100,6 @@ export class Router implements CommandRouter {
       fanOut: this.#fanOut,
       crossShard: this.#crossShard,
       scripts: this.#scripts,
-      subscribers: this.subscribers,
       useLeader: (client, shard, isWrite) => this.#useLeader(client, shard, isWrite),
       redirect: (slot) => this.#redirect(slot),
     })
@@ -178,6 +174,8 @@ export class Router implements CommandRouter {
     // After a split, this command could overtake an earlier one that is still in flight to the old shard.
     if (client.slotMapVersion !== version && this.#forwarder.defersUntilIdle(client, call.arguments)) return true
     client.slotMapVersion = version
+    const mustFollowReads = client.readsAcross !== undefined && !this.#reads.takes(command)
+    if (mustFollowReads && this.#forwarder.defersUntilIdle(client, call.arguments)) return true
     const { limits, gate } = this.#options
     const { bytes, starts, ends } = call.arguments
     const spread = command.spread as Spread
@@ -213,8 +211,7 @@ export class Router implements CommandRouter {
     const { shard } = server
     const problem = this.#whyNotLocal(command, call)
     if (problem !== undefined) {
-      if (problem.startsWith('CROSSSLOT')) this.#crossShard.advise(call)
-      if (!this.#crossShard.spansShards || !(session instanceof Client)) return problem
+      if (!(session instanceof Client)) return problem
       // The attempt is undone as if it had missed, and the next one is routed by `#leaveShard`.
       session.leavesShard = Loads.running!.restartFor(coldMiss(Promise.resolve()))
       return problem
@@ -227,7 +224,7 @@ export class Router implements CommandRouter {
 
   #whyNotLocal(command: Command, { arguments: args, server: { shard }, session }: ClientCall): string | undefined {
     const { slots } = this.#placement
-    const mayLeave = this.#crossShard.spansShards && session instanceof Client
+    const mayLeave = session instanceof Client
     if (isOfAllKeys(command)) {
       const hasAll = mayLeave && slots.shards.length === 1 && isAdmitted(shard, true, [0, slotCount - 1])
       return hasAll && command.spread?.kind !== 'refused' ? undefined : allShardsError(command)
@@ -263,7 +260,7 @@ export class Router implements CommandRouter {
       case 'keys':
         return command.name === 'watch' ? this.#transactions.watch(command, call) : this.#toKeys(command, call)
       case 'split':
-        return this.#split(command, call, spread.merge)
+        return this.#split(command, call)
       case 'all':
         if (this.#fanOut.byPort(command, call, spread.merge)) return true
         if (spread.of === 'nodes') return this.#fanOut.toNodes(call, spread.merge)
@@ -272,7 +269,7 @@ export class Router implements CommandRouter {
         this.#fanOut.toAllShards(command, call, spread.merge)
         return true
       case 'publish':
-        return this.messages.isOn ? this.#publishInOrder(call) : this.#fanOut.publish(call)
+        return this.messages.isOn ? this.#publishInOrder(call) : this.#fanOut.publish(command, call, this.subscribers)
       case 'cursor':
         return this.#scan(command, call)
       case 'slot': {
@@ -293,7 +290,7 @@ export class Router implements CommandRouter {
 
   #publishInOrder(call: ClientCall): boolean {
     const client = call.session
-    const countsAll = isOn(call.limits, 'scopeByPort') && !isOnWorkerPort(call)
+    const countsAll = !isOnWorkerPort(call)
     const sent = this.messages.publish(wordsOf(call.arguments))
     const count = async (): Promise<Uint8Array> => {
       const counted = [...(await sent)].filter(([server]) => countsAll || this.#placement.workers.includes(server))
@@ -311,7 +308,7 @@ export class Router implements CommandRouter {
     else if (args.count === 2 && args.is(1, 'DONE')) this.messages.endTurn(lane)
     else if (args.count === 6 && args.is(1, 'SUBSCRIBERS')) {
       const [, , server, word, name, count] = wordsOf(args)
-      const kind = subscriptionKinds.find((one) => one === word)
+      const kind = countedKinds.find((one) => one === word)
       if (kind === undefined) return false
       this.subscribers.record(lane, server, kind, name, Number(count))
     } else return false
@@ -330,35 +327,31 @@ export class Router implements CommandRouter {
     return true
   }
 
-  #split(command: Command, call: ClientCall, merge: 'agg_sum' | 'in_key_order'): boolean {
+  #split(command: Command, call: ClientCall): boolean {
     const slots = slotsOfKeys(command, call.arguments)
-    if (isOneSlot(slots)) return this.#toSlot(command, call, slots[0])
     const client = call.session
-    const shard = commonShard(this.#placement.slots, slots)
-    if (shard !== undefined && this.#useReplica(command, client, shard, slots)) return false
-    if (shard !== undefined && this.#useLeader(client, shard, command.mayWrite) !== undefined) return false
-    if (this.#crossShard.spansShards) return this.#toSlots(command, call, slots)
-    this.#fanOut.split(command, call, merge, this.#forwarder.reserve(client))
+    if (client.readsAcross === undefined) {
+      if (isOneSlot(slots)) return this.#toSlot(command, call, slots[0])
+      const shard = commonShard(this.#placement.slots, slots)
+      if (shard !== undefined && this.#useReplica(command, client, shard, slots)) return false
+      if (shard !== undefined || !this.#reads.takes(command)) return this.#toSlots(command, call, slots)
+    }
+    this.#reads.add(command, call, slots)
     return true
   }
 
   #toKeys(command: Command, call: ClientCall): boolean {
     const { arguments: args } = call
     const slots = slotsOfKeys(command, args)
-    const { spansShards } = this.#crossShard
-    if (spansShards) this.#scripts.share(command, args)
+    this.#scripts.share(command, args)
     if (slots.length === 0) return this.#crossShard.hasOneShard && this.#toLeader(command, call, 0, 0)
-    const mayRepeat = isOneSlot(slots)
-      ? this.#placement.isCluster && isOn(this.#options.limits, 'keepBlocked')
-      : spansShards
+    const mayRepeat = this.#placement.isCluster || !isOneSlot(slots)
     if (mayRepeat && this.#blocked.pinsLastIds(command, call)) return true
-    const isSessionScript = spansShards && command.group === 'scripting' && call.session.revisions !== undefined
+    const isSessionScript = command.group === 'scripting' && call.session.revisions !== undefined
     if (isOneSlot(slots) && !isSessionScript) return this.#toSlot(command, call, slots[0])
-    const isMset = command.name === 'mset' || command.name === 'msetnx'
-    const isAllowed = isMset || popsFromAnyKey.has(command.name) || (spansShards && command.group !== 'orbit')
-    if (this.#placement.router === undefined || !isAllowed) throw this.#crossShard.refusal(call, crossSlot)
+    if (command.group === 'orbit') throw new CommandError(crossSlot)
     // An MSET with a missing value runs locally, so that its handler reports the wrong number of arguments.
-    return !(isMset && args.count % 2 === 0) && this.#toSlots(command, call, slots)
+    return !(command.name.startsWith('mset') && args.count % 2 === 0) && this.#toSlots(command, call, slots)
   }
 
   #toSlots(command: Command, call: ClientCall, slots: readonly number[]): boolean {
@@ -370,7 +363,6 @@ export class Router implements CommandRouter {
     if (shard !== undefined && !needsLocks) return this.#toLeader(command, call, shard, slots)
     if (this.#forwarder.defersUntilIdle(client, args)) return true
     if (command.mayBlock) this.#blocked.wait(command, call)
-    else if (command.name.startsWith('mset') && !crossShard.spansShards) crossShard.mset(command, call, slots[0])
     else {
       const words = wordsOf(args)
       crossShard.answer(client, () => crossShard.run(client, slots[0], words))
@@ -406,7 +398,6 @@ export class Router implements CommandRouter {
     }
     const args = forwarder.retain(call.arguments)
     const crossShard = this.#crossShard
-    if (isScript && !crossShard.spansShards) this.#scripts.remember(command, args)
     const write = (to: Lane, its: Sink): void => {
       if (isScript) this.#scripts.sendAhead(command, args, to)
       to.send(args, its)

@@ -74,7 +74,7 @@ export interface KeyState {
   readonly type: string
 }
 
-/** `exec` needs each command's keys on one shard. `rehearse` does not. */
+/** `exec` comes from nodes below cluster version 9, and is rehearsed too. */
 export type RedisRequest =
   | {
       readonly kind: 'exec' | 'rehearse'

@@ -5,7 +5,7 @@ import type { Script, ScriptRunner } from '../core/services.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { latin1 } from '../protocol/text.ts'
 import { discardReply, type Lane } from './lane.ts'
-import { cacheScript, laneCommand } from './lane-command.ts'
+import { laneCommand } from './lane-command.ts'
 import type { Lanes } from './lanes.ts'
 
 export class SharedScripts {
@@ -18,14 +18,9 @@ export class SharedScripts {
     this.#lanes = lanes
   }
 
-  /** Keeps the source of an EVAL that runs elsewhere, for a later EVALSHA. */
-  remember({ name }: Command, args: Arguments): void {
-    if (name === 'eval' || name === 'eval_ro') this.#scripts.keep(args.copy(1))
-  }
-
-  /** Caches the script of an EVAL here and, the first time, on the other servers. */
+  /** Caches the script of an EVAL here and, the first time, on the other servers. Only a server that needs it compiles it. */
   share({ name }: Command, args: Arguments): void {
-    const script = name === 'eval' || name === 'eval_ro' ? cacheScript(this.#scripts, args.copy(1)) : undefined
+    const script = name === 'eval' || name === 'eval_ro' ? this.#scripts.keep(args.copy(1)) : undefined
     if (script !== undefined && !this.#sent.has(script)) this.#lanes.broadcast((lane) => this.#sendOnce(script, lane))
   }
 

@@ -5,7 +5,6 @@
 
 import type { Command } from '../core/command.ts'
 import type { MergeKind, Spread } from '../core/spread.ts'
-import type { Arguments } from '../protocol/arguments.ts'
 
 const here: Spread = { kind: 'here' }
 const shards = (merge: MergeKind): Spread => ({ kind: 'all', of: 'shards', merge })
@@ -85,12 +84,6 @@ export const popsFromAnyKey: ReadonlySet<string> = new Set([
   'blmpop',
   'bzmpop',
 ])
-
-/** For a command that can be split by shard, the number of arguments per key. Otherwise 0. */
-export function argumentsPerKey({ name, spread }: Command, { count }: Arguments): number {
-  if (spread?.kind === 'split') return 1
-  return name === 'mset' && count % 2 === 1 ? 2 : 0
-}
 
 export function spreadOf(command: Command): Spread {
   const exception = exceptions[command.fullName]

@@ -23,8 +23,7 @@ import { laneCommand } from './lane-command.ts'
 import type { Placement } from './placement.ts'
 import { commonShard, crossSlot, isOneSlot, slotsOfKeys, slotsOfTransaction } from './routed-keys.ts'
 import type { SharedScripts } from './shared-scripts.ts'
-import { allShardsError, argumentsPerKey, isOfAllKeys, notInTransactions, runsOtherCommands } from './spread.ts'
-import type { SubscriberCounts } from './subscriber-counts.ts'
+import { allShardsError, isOfAllKeys, notInTransactions, runsOtherCommands } from './spread.ts'
 
 export interface TransactionRouting {
   readonly placement: Placement
@@ -32,7 +31,6 @@ export interface TransactionRouting {
   readonly fanOut: FanOut
   readonly crossShard: CrossShardRequests
   readonly scripts: SharedScripts
-  readonly subscribers: SubscriberCounts
   readonly useLeader: (client: Client, shard: number, isWrite: boolean) => LocalShard | undefined
   readonly redirect: (slot: number) => void
 }
@@ -55,7 +53,7 @@ export class RoutedTransactions {
     if (client.transaction !== undefined) return false
     if (forwarder.defersUntilIdle(client, args)) return true
     const slots = slotsOfKeys(command, args)
-    this.#admit(client, slots)
+    this.#redirect(slots)
     const shard = commonShard(placement.slots, slots)
     if (shard !== undefined && useLeader(client, shard, false) !== undefined) return false
     const names = slots.map((_, i) => nameOf(client.database, args.bytes, args.start(i + 1), args.end(i + 1)))
@@ -67,7 +65,7 @@ export class RoutedTransactions {
       }
       return ok
     })
-    fanOut.split(command, call, 'in_key_order', recorded.part(0))
+    fanOut.watch(call, recorded.part(0))
     return true
   }
 
@@ -79,17 +77,13 @@ export class RoutedTransactions {
       throw new CommandError(`ERR ${name.toUpperCase()} is not allowed in a transaction with several shards`)
     }
     if (spread.kind === 'refused') throw new CommandError(spread.error)
-    const { crossShard, scripts, subscribers } = this.#routing
-    if (name === 'pubsub' && subscribers.isOn) return
-    const { spansShards } = crossShard
-    const mayUseAll = spansShards && isOfAllKeys(command)
-    if ((spread.kind === 'all' || spread.kind === 'cursor') && !mayUseAll)
-      throw crossShard.refusal(call, allShardsError(command))
+    if (name === 'pubsub') return
+    if ((spread.kind === 'all' || spread.kind === 'cursor') && !isOfAllKeys(command))
+      throw new CommandError(allShardsError(command))
     const slots = slotsOfKeys(command, call.arguments)
-    if (spansShards && command.group !== 'orbit') scripts.share(command, call.arguments)
-    else if (!isOneSlot(slots) && argumentsPerKey(command, call.arguments) === 0)
-      throw crossShard.refusal(call, crossSlot)
-    this.#admit(call.session, slots)
+    if (command.group === 'orbit' && !isOneSlot(slots)) throw new CommandError(crossSlot)
+    this.#routing.scripts.share(command, call.arguments)
+    this.#redirect(slots)
   }
 
   exec(call: ClientCall): boolean {
@@ -109,8 +103,10 @@ export class RoutedTransactions {
     client.watched = undefined
     const denial = denialOf(call, transaction)
     if (denial !== undefined) throw new CommandError(denial)
-    if (needsUser && !crossShard.spansShards)
-      for (const queued of transaction.commands) scripts.remember(queued.command, queued.arguments)
+    const { monitors } = call.server
+    // The shard that runs the commands does not know their client.
+    for (const queued of monitors.isOn ? transaction.commands : [])
+      monitors.report(queued.command, { ...call, arguments: queued.arguments })
     if (shard === undefined) {
       crossShard.answer(client, () => crossShard.exec(client, slots[0], transaction, watched))
       return true
@@ -128,12 +124,8 @@ export class RoutedTransactions {
     return true
   }
 
-  #admit(client: Client, slots: readonly number[]): void {
-    if (slots.length === 0) return
-    if (this.#routing.placement.router === undefined && !isOneSlot([...slots, ...slotsOfTransaction(client, 1)])) {
-      throw new CommandError(crossSlot)
-    }
-    if (isOneSlot(slots)) this.#routing.redirect(slots[0])
+  #redirect(slots: readonly number[]): void {
+    if (slots.length > 0 && isOneSlot(slots)) this.#routing.redirect(slots[0])
   }
 }
 

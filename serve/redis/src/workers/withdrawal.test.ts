@@ -63,7 +63,8 @@ for (const way of ['close', 'reset']) {
       const staying = await cluster.connect('c')
       await staying.say(`RPUSH ${otherOfB} 1\r\n`, 100)
       const unlock = lock('b', 1, otherOfB)
-      await staying.say(`RPUSH ${otherOfB} 2\r\n`, 10)
+      // Once the lane reports the wait, other clients get lanes of their own.
+      await staying.say(`RPUSH ${otherOfB} 2\r\n`, 0.5)
       await leaving.say(`${commands}\r\n`, 100)
       staying.send(`RPUSH ${otherOfB} 3\r\n`)
       await leave(way)

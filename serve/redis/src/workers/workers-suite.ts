@@ -15,9 +15,9 @@ import { type Durability, EngineStore, storeConfig } from '@orbitkv/store'
 import { transactionService } from '@orbitkv/transactions'
 import type { RedisLimits } from '../config.ts'
 import { ClientCount } from '../connection/client-count.ts'
-import type { RedisServer, ServerOptions } from '../server/options.ts'
+import type { HostedRedisOptions, RedisServer } from '../server/options.ts'
 import { makeCold, TestClient } from '../server/server-suite.ts'
-import { hostRedis, startRedis } from '../server/start.ts'
+import { hostRedis } from '../server/start.ts'
 
 export interface TestWorkersOptions {
   readonly seed?: number
@@ -27,8 +27,6 @@ export interface TestWorkersOptions {
   readonly durability?: Durability
   readonly ringBytes?: number
   readonly missShare?: number
-  /** Uses `startRedis` for each shard instead of `hostRedis` for each worker. */
-  readonly isServerPerShard?: boolean
   /** Serves only the TLS listeners. The simulated network does not encrypt. */
   readonly isTlsOnly?: boolean
   /** The disks to use, one for each shard. */
@@ -81,7 +79,6 @@ export async function startTestWorkers(options: TestWorkersOptions = {}): Promis
   })
   const listeningServers: RedisServer[] = []
   const stores: EngineStore[] = []
-  const servers: RedisServer[] = []
   const hosts: ShardHost[] = []
   const random = new Random(seed)
   describe()
@@ -96,8 +93,8 @@ export async function startTestWorkers(options: TestWorkersOptions = {}): Promis
     const host = new ShardHost({ clock, router, onError: assert.ifError })
     host.register(transactionService({ randomUint32: () => random.uint32() }))
     hosts.push(host)
-    const own: RedisServer[] = []
-    const optionsOf = (shard: number): ServerOptions => ({
+    const serverOptions: HostedRedisOptions = {
+      version: '0.0.0',
       network: network.host(`worker-${worker}`),
       clock,
       host: '127.0.0.1',
@@ -117,8 +114,13 @@ export async function startTestWorkers(options: TestWorkersOptions = {}): Promis
       },
       endOfTurn: later,
       runId: '0'.repeat(40),
-      worker: { shard, topology: () => topology.current, connect: (to) => crossing.connect(to), clientCount },
-    })
+      worker: {
+        shard: owned[0]!,
+        topology: () => topology.current,
+        connect: (to) => crossing.connect(to),
+        clientCount,
+      },
+    }
     for (const shard of owned) {
       const engine = await openLogEngine('/data', {
         disk: disks[shard],
@@ -129,15 +131,11 @@ export async function startTestWorkers(options: TestWorkersOptions = {}): Promis
       makeCold(store, clock, seed + shard, options.missShare)
       stores.push(store)
       host.attach(shard, store)
-      if (options.isServerPerShard !== true) continue
-      const info = () => ({ version: '0.0.0', store: store.stats() })
-      own.push(await startRedis({ ...optionsOf(shard), owner: store.owner, cache: store, info }))
     }
-    if (own.length === 0) own.push(await hostRedis(host, { ...optionsOf(owned[0]!), version: '0.0.0' }))
-    for (const [i, shard] of owned.entries()) crossing.addServer(shard, own[i] ?? own[0]!)
-    await own[0]!.listen(options.isTlsOnly ? 0 : undefined)
-    servers.push(...own)
-    listeningServers.push(own[0]!)
+    const server = await hostRedis(host, serverOptions)
+    for (const shard of owned) crossing.addServer(shard, server)
+    await server.listen(options.isTlsOnly ? 0 : undefined)
+    listeningServers.push(server)
   }
   describe()
   const pass = (ms: number): Promise<void> => clock.advanceAwaiting(ms)
@@ -168,11 +166,6 @@ export async function startTestWorkers(options: TestWorkersOptions = {}): Promis
       await closing
       for (const server of listeningServers) server.closeLanes()
       await pass(100)
-      for (const server of servers) {
-        const done = server.close(1000)
-        await pass(10)
-        await done
-      }
       for (const store of stores) await store.close()
       assert.deepEqual(
         log.filter((line) => line.startsWith('error')),

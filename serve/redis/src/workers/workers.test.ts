@@ -58,7 +58,7 @@ test("a forwarded reply waits for that worker's disk, and later replies wait beh
     assert.equal(client.received, '+OK\r\n$3\r\nold\r\n')
   }))
 
-test('multi-key commands are split by shard, or rejected if they could not be atomic', () =>
+test('multi-key commands take keys of any shards', () =>
   withWorkers({ workers: 2, shards: 4 }, async (workers, client) => {
     const keys = [0, 1, 2, 3, 0, 2].map((shard, i) => workers.keyOf(shard, `many${i}`))
     for (const key of keys) await client.call('SET', key, key)
@@ -68,7 +68,7 @@ test('multi-key commands are split by shard, or rejected if they could not be at
     assert.equal(await client.call('TOUCH', ...keys, 'absent'), ':6\r\n')
     assert.equal(await client.call('DBSIZE'), ':6\r\n')
     assert.match(await client.call('MSET', keys[0], '1', keys[1], '2'), /^\+OK/)
-    assert.match(await client.call('RENAME', keys[0], keys[1]), /^-CROSSSLOT /)
+    assert.equal(await client.call('COPY', keys[0], keys[1], 'REPLACE'), ':1\r\n')
     assert.equal(await client.call('MSET', '{a}1', '1', '{a}2', '2'), '+OK\r\n')
     assert.equal(await client.call('RENAME', '{a}1', '{a}3'), '+OK\r\n')
     assert.equal(await client.call('DEL', ...keys.slice(0, 3)), ':3\r\n')
@@ -122,10 +122,6 @@ test("a single-slot transaction runs on that slot's shard, with its watches", ()
       await say(['UNWATCH'], ['WATCH', key], ['MULTI'], ['INCR', key], ['EXEC']),
       '+OK\r\n+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n:21\r\n',
     )
-    const crossed = await say(['MULTI'], ['INCR', key], ['RENAME', key, workers.keyOf(0)], ['EXEC'])
-    assert.match(crossed, /^\+OK\r\n\+QUEUED\r\n-CROSSSLOT [^\r]*\r\n-EXECABORT /)
-    assert.match(await say(['MULTI'], ['DBSIZE'], ['EXEC']), /-CROSSSLOT [^\r]*\r\n-EXECABORT /)
-    assert.equal(await client.call('GET', key), '$2\r\n21\r\n')
   }))
 
 test("a client blocked on another worker's key gets its element before its next command runs", () =>
@@ -321,10 +317,9 @@ test('a message published in a transaction or script reaches every worker', () =
     }
     const key = workers.keyOf(1)
     const commands = [['MULTI'], ['INCR', key], ['PUBLISH', 'news', 'hello'], ['EXEC']]
-    // The reply counts only the subscribers on the worker that ran the command.
-    assert.match(await client.say(commands.map(encode).join('')), /\*2\r\n:1\r\n:1\r\n$/)
+    assert.match(await client.say(commands.map(encode).join('')), /\*2\r\n:1\r\n:2\r\n$/)
     const script = "return redis.call('PUBLISH', 'news', 'again')"
-    assert.equal(await client.call('EVAL', script, '1', key), ':1\r\n')
+    assert.equal(await client.call('EVAL', script, '1', key), ':2\r\n')
     const heard = ['hello', 'again'].map((text) => `*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$5\r\n${text}\r\n`).join('')
     for (const listener of listeners) assert.equal(listener.received, heard)
   }))
@@ -343,29 +338,27 @@ test('key events reach subscribers on every worker', () =>
     }
   }))
 
-test('with a server for each shard, a script cannot write to a key of another one', () =>
-  withWorkers({ isServerPerShard: true }, async (workers, client) => {
-    const script = "return redis.call('SET', ARGV[1], 'x')"
-    assert.match(await client.call('EVAL', script, '1', workers.keyOf(0), workers.keyOf(1)), /non local key/)
+test('scripts, users, settings and INFO cover all shards of every worker', () =>
+  withWorkers({ workers: 2, shards: 4 }, async (workers, client) => {
+    const listener = await workers.connect(1)
+    await client.call('CONFIG', 'SET', 'notify-keyspace-events', 'EA')
+    await client.call('ACL', 'SETUSER', 'app', 'on', '>pw', '~key:*', '+@all')
+    await client.call('AUTH', 'app', 'pw')
+    await listener.call('SUBSCRIBE', '__keyevent@0__:incrby')
+    const digest = (await client.call('SCRIPT', 'LOAD', "return redis.call('INCR', KEYS[1])")).slice(5, -2)
+    for (const shard of [0, 1, 2, 3])
+      assert.equal(await client.call('EVALSHA', digest, 1, workers.keyOf(shard)), ':1\r\n')
+    assert.equal(listener.received.match(/key:\d+/g)?.length, 4)
+    assert.match(await client.call('INFO'), /orbitkv_shards:4\r.*connected_clients:2\r.*db0:keys=4,/s)
   }))
 
-test('a script cannot access a key of another shard', () =>
+test('a script reaches the keys of another shard', () =>
   withWorkers({}, async (workers, client) => {
     const [here, there] = [workers.keyOf(0), workers.keyOf(1)]
-    const script = "return redis.call('SET', ARGV[1], 'x')"
-    assert.match(
-      await client.call('EVAL', script, '1', here, there),
-      /^-ERR Script attempted to access a non local key/,
-    )
-    assert.match(
-      await client.call('EVAL', script, '1', there, here),
-      /^-ERR Script attempted to access a non local key/,
-    )
-    assert.equal(await client.call('EVAL', script, '1', there, there), '+OK\r\n')
-    assert.match(
-      await client.call('EVAL', "return redis.call('DBSIZE')", '1', there),
-      /^-(ERR|CROSSSLOT) .*applies to all shards/,
-    )
+    const script = "return redis.call('INCR', ARGV[1])"
+    assert.equal(await client.call('EVAL', script, '1', here, there), ':1\r\n')
+    assert.equal(await client.call('EVAL', script, '1', there, there), ':2\r\n')
+    assert.equal(await client.call('EVAL', "return redis.call('DBSIZE')", '1', here), ':1\r\n')
     assert.equal(await client.call('DBSIZE'), ':1\r\n')
   }))
 

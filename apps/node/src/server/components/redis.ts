@@ -8,6 +8,7 @@ import {
   type HostedRedisOptions,
   hostRedis,
   newRings,
+  newRunId,
   type RedisServer,
   type Rings,
   redisCluster,
@@ -27,16 +28,18 @@ import { sharedTls } from '../tls.ts'
 import { type PeerPorts, portMesh } from '../workers/ports.ts'
 
 interface RedisShare {
+  readonly runId: string
   readonly rings: Rings
   readonly clientCount: SharedArrayBuffer
   readonly doorbells: PeerPorts
 }
 
 export function share(workerCount: number): WorkerShare<RedisShare>[] {
+  const runId = newRunId()
   const rings = newRings(workerCount)
   const clientCount = new ClientCount().memory
   return portMesh(workerCount).map((doorbells) => ({
-    data: { rings, clientCount, doorbells },
+    data: { runId, rings, clientCount, doorbells },
     transfer: doorbells.filter((port) => port !== undefined),
   }))
 }
@@ -55,7 +58,7 @@ export async function start(worker: WorkerContext, data: RedisShare): Promise<Co
   const server = isSharded
     ? await startSharded(worker, data, () => topology)
     : await hostRedis(worker.host, {
-        ...redisOptions(worker),
+        ...redisOptions(worker, data),
         ...(hasOwnPort && { port: ownRedisPort(config, index) }),
         ...(node && { cluster: redisCluster(node, new ClientCount(data.clientCount)) }),
       })
@@ -95,7 +98,7 @@ async function startSharded(worker: WorkerContext, data: RedisShare, topology: (
   })
   const clientCount = new ClientCount(data.clientCount)
   const server = await hostRedis(worker.host, {
-    ...redisOptions(worker),
+    ...redisOptions(worker, data),
     port: ownRedisPort(worker.config, worker.index),
     worker: { shard: shards[0]!, topology, connect: (to) => crossing.connect(to), clientCount },
   })
@@ -103,11 +106,13 @@ async function startSharded(worker: WorkerContext, data: RedisShare, topology: (
   return server
 }
 
-function redisOptions(worker: WorkerContext): HostedRedisOptions {
+function redisOptions(worker: WorkerContext, { runId }: RedisShare): HostedRedisOptions {
   const { config, clock, logger } = worker
   const tls = config.get('redis.tls_port') === 0 ? undefined : worker.shared(sharedTls)
   return {
     version,
+    runId,
+    hasOnlyOwnPort: !usesSharedPorts(worker),
     network: withPortCheck(worker.network, worker),
     clock,
     host: config.get('redis.host'),
