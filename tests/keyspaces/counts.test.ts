@@ -72,9 +72,10 @@ for (const shardCount of [1, 3]) {
     assert.equal(await read.index('byRank').count({ prefix: 7 }), 1)
     assert.equal(stores[0].stats().snapshotsOpen, 0, 'a count of one page holds nothing')
     assert.equal(await read.count(), recordCount)
+    assert.equal(moved, 0, 'the shards have counted the keys')
     for (const options of [{}, { reverse: true }, { consistency: 'eventual' }] as const)
       assert.equal(await read.index('byRank').count(options), recordCount)
-    assert.equal(moved, 8, 'no count started again')
+    assert.equal(moved, 6, 'no count started again')
   })
 }
 
@@ -95,7 +96,20 @@ test('the later pages of a count leave out what has expired since its revision',
   const ranks = await fill(db)
   await ranks.put(recordCount, recordCount, { ttl: 200 })
   betweenPages(t, db, () => realClock.sleep(210))
-  assert.deepEqual(await Promise.all([ranks.count(), ranks.index('byRank').count()]), [recordCount, recordCount])
+  assert.equal(await ranks.index('byRank').count(), recordCount)
+})
+
+test('a count leaves out a record that has expired but has not been deleted', async (t) => {
+  const { db, stores } = await start(t, 1)
+  const indexes = { byRank: { fields: ['rank'] } } as const
+  const [served, embedded] = [db, asDatabase(stores[0])].map((one) => one.keyspace<{ rank: number }>('ranks', { indexes }))
+  const counts = () => Promise.all([served, served.index('byRank'), embedded, embedded.index('byRank')].map((one) => one.count()))
+  await served.put('a', { rank: 1 })
+  await served.put('b', { rank: 2 }, { ttl: 60_000 })
+  assert.deepEqual(await counts(), [2, 2, 2, 2])
+  const now = realClock.now()
+  t.mock.method(realClock, 'now', () => now + 61_000)
+  assert.deepEqual(await counts(), [1, 1, 1, 1])
 })
 
 test('a cursor shows the past only to a user who may read it', async (t) => {

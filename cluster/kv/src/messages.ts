@@ -224,6 +224,7 @@ export interface WriteResult {
 export interface Scan extends InIndex {
   readonly range: KeyRange
   readonly reverse: boolean
+  /** 0 asks for the page's `count` instead of entries. */
   readonly limit: number
   readonly keysOnly: boolean
   /** Among several scans: fails with `engine.cold` rather than make the others wait for cold storage. */
@@ -235,6 +236,8 @@ export interface Scan extends InIndex {
 export interface Page<Item = Entry> {
   readonly entries: readonly Item[]
   readonly hasMore: boolean
+  /** The number of entries in the whole range, if that was asked for and can be told without visiting them. */
+  readonly count?: number | undefined
   /** On the first page of a fixed scan, the revision that each shard holds for the later ones. */
   readonly revisions?: readonly (readonly [shard: number, revision: number])[]
 }

@@ -82,6 +82,10 @@ export function ownsKey(shard: Shard, bytes: Uint8Array, start = 0, end: number 
 
 export function mergePages(pages: readonly Page[], { reverse, limit, fixed }: Scan): Page {
   if (pages.length === 1 && !fixed) return pages[0]
+  if (limit === 0) {
+    const count = pages.reduce((sum, page) => sum + (page.count ?? Number.NaN), 0)
+    return { entries: [], hasMore: false, count: Number.isNaN(count) ? undefined : count }
+  }
   const direction = reverse ? -1 : 1
   const sorted = pages.flatMap((page) => page.entries).sort((a, b) => direction * compareKeys(a.key, b.key))
   // Past the last entry of a truncated page, keys of that shard could be missing.

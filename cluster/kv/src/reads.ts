@@ -4,10 +4,10 @@ import { KiB } from '@orbitkv/base'
 import { copyBytes } from '@orbitkv/bytes'
 import { type At, ColdRecord, copyKey, copyValue, Loads, latest, type RecordView } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
-import type { ShardOwner, Store } from '@orbitkv/store'
+import { countLive, type ShardOwner, type Store } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
-import { validEntries } from './indexes/entries.ts'
-import { keyspaceToRead } from './keyspaces.ts'
+import { readableIndex, validEntries } from './indexes/entries.ts'
+import { emptyKeyspace, keyspaceToRead } from './keyspaces.ts'
 import { type Entry, type Get, type Keyed, type Page, replyBytesMax, type Scan, type Version } from './messages.ts'
 import { ownsKey } from './ranges.ts'
 
@@ -70,6 +70,7 @@ export class ValueSlab {
 
 /** Reads one page of a scan, omitting keys that the shard does not own or that have expired by `nowMs`. */
 export function scanPage(shard: Shard, scan: Scan, at: At, nowMs = 0): Page {
+  if (scan.limit === 0) return { entries: [], hasMore: false, count: countOf(shard, scan, at) }
   if (scan.index !== undefined) return indexPage(shard, scan, at, nowMs)
   const { range, reverse, limit, keyspace } = scan
   const { owner } = shard.store
@@ -85,6 +86,15 @@ export function scanPage(shard: Shard, scan: Scan, at: At, nowMs = 0): Page {
     entries.push(entry)
   }
   return { entries, hasMore: false }
+}
+
+function countOf({ store: { owner }, ownership }: Shard, { keyspace, index, range }: Scan, at: At): number | undefined {
+  const id = keyspaceToRead(owner, keyspace)
+  if (id === emptyKeyspace) return 0
+  const counted = index && readableIndex(owner, keyspace!, index, at).record
+  // An index of a function may have stale entries, and a shard that has been split may have other shards' records.
+  if (owner.scansToCount || at >= 0 || ownership?.isSwept === false || (counted && !counted.fields)) return undefined
+  return countLive(owner, owner.now(), counted ?? { id }, { ...range, at })
 }
 
 function indexPage(shard: Shard, scan: Scan, at: At, nowMs: number): Page {

@@ -14,7 +14,7 @@ export const clusterVersions = {
   storedUsers: 9,
   /** A run holds its actor, cancels its children, and gets signals that overtake messages. */
   heldRuns: 9,
-  /** Shards maintain indexes of fields and of partitioned keyspaces, and claim their unique values. */
+  /** Shards maintain indexes of fields and of partitioned keyspaces, claim their unique values, and count ranges. */
   fieldIndexes: 9,
   /** Shards list their keyspaces, and the history of a keyspace's record. */
   keyspaceCatalog: 9,

@@ -2,11 +2,10 @@
 
 /** Converts bytes to a string with one character per byte. Such strings sort in the same order as their bytes. */
 export function toLatin1(bytes: Uint8Array): string {
-  let text = ''
-  // Spreading the bytes would take several times as long.
-  for (let start = 0; start < bytes.length; start += 4096)
-    text += String.fromCharCode.apply(0, bytes.subarray(start, start + 4096) as unknown as number[])
-  return text
+  // Spreading the bytes would take several times as long, and so would a view of a short array.
+  if (bytes.length <= 4096) return String.fromCharCode.apply(0, bytes as unknown as number[])
+  const half = bytes.length >>> 1
+  return toLatin1(bytes.subarray(0, half)) + toLatin1(bytes.subarray(half))
 }
 
 export function fromLatin1(text: string): ReturnType<Uint8Array['slice']> {

@@ -50,7 +50,7 @@ export interface PackedSnapshotRead<Result = PackedEntry | undefined | PackedPag
   readonly result: Result
 }
 
-/** Of a get, its entry or undefined; of a put, the revision; of a delete, whether the key existed. */
+/** Of a get, its entry or undefined; of a put, the revision; of a delete, whether the key existed; of a count, the number. */
 export type PackedResult =
   | PackedEntry
   | undefined
@@ -114,7 +114,7 @@ function writeOutcome(writer: ByteWriter, outcome: PackedOutcome): void {
   writer.blob(found.value)
 }
 
-/** Keys and values are views of the body, unless `keep` replaces them. */
+/** Keys and values are views of the body, unless `keep` replaces them. The values in a page of an index always are. */
 export function readResults(body: Uint8Array, keep: (view: Uint8Array) => Uint8Array = (view) => view): PackedResult[] {
   const reader = new ByteReader(body)
 
@@ -161,7 +161,8 @@ export function readResults(body: Uint8Array, keep: (view: Uint8Array) => Uint8A
       const type = reader.u8() && decodeText(reader.blob())
       const revision = reader.u64()
       const expiresAt = reader.u64()
-      const entry: PackedPageEntry = { key, value: keep(reader.blob()), revision }
+      const value = reader.blob()
+      const entry: PackedPageEntry = { key, value: keyOffset ? value : keep(value), revision }
       if (expiresAt) entry.expiresAt = expiresAt
       if (type) entry.collection = type
       if (keyOffset) entry.keyOffset = keyOffset

@@ -65,14 +65,14 @@ function decode<Value>(source: Uint8Array, offset: number, length: number): Valu
 function unpack(packed: unknown): unknown {
   if (typeof packed !== 'object' || packed === null) return packed
   if (!Array.isArray(packed)) return replaceValues(packed as Members, unpack)
-  const parts = packed.map(unpack) as never[]
-  const type: unknown = parts.shift()
+  const type: unknown = packed[0]
+  if (type === 'Date') return new Date(unpack(packed[1]) as number)
+  const parts = packed.slice(1).map(unpack) as never[]
   if (type === 'Array') return parts
   if (type === 'Set') return new Set(parts)
   if (type === 'Map') return new Map(parts)
   if (type === 'Number') return Number(parts[0])
   if (type === 'BigInt') return BigInt(parts[0])
-  if (type === 'Date') return new Date(parts[0])
   if (type === 'Uint8Array') {
     const bytes = fromLatin1(atob(parts[0]))
     // A browser has no Buffer, and gets the plain bytes.

@@ -25,6 +25,7 @@ export { directoryEntries, type IndexRecord, indexChange, readDirectory } from '
 export { claimedPuts, type IndexUpdate, keysWithout, suppliedUpdates } from './keyspaces/index-writer.ts'
 export { keyspacesOf } from './keyspaces/keyspaces.ts'
 export { entriesPerRecordMax, entryBytesMax, fieldsMax } from './keyspaces/limits.ts'
+export { countLive } from './keyspaces/reading.ts'
 export { keyOfEntry, type StoredEntry, type StoreIndex, storedEntryOf } from './keyspaces/store-index.ts'
 export { deleteRecord } from './keyspaces/typed-codec.ts'
 export type {

@@ -58,8 +58,7 @@ export function* validEntries(
 ): Iterable<StoredEntry & { readonly record: RecordView }> {
   const { owner } = shard.store
   if (keyspaceToRead(owner, keyspace) === emptyKeyspace) return
-  const index = findIndex(owner, keyspace!, wanted!)
-  if (!wanted!.isPartial) assertBuilt(index, at)
+  const index = readableIndex(owner, keyspace!, wanted!, at)
   for (let limit = expected; range.lt === undefined || compareKeys(range.gte, range.lt) < 0; limit *= 2) {
     limit = Math.min(limit, entriesPerStep)
     const entries = loadEntries(owner, index, { ...range, reverse, limit, at })
@@ -92,9 +91,12 @@ function recordOf(
   return record !== undefined && record.createRevision <= revision ? record : undefined
 }
 
-function assertBuilt({ keyspace, record }: StoreIndex, at: At): void {
-  const { builtAt } = record
-  const name = labelOf(record)
-  if (builtAt === undefined) throw storeErrors.index_building({ keyspace, index: name, state: 'is being built' })
-  if (at >= 0 && at < builtAt) throw storeErrors.index_not_then({ keyspace, index: name, built: builtAt, asked: at })
+/** Like `findIndex`, but it throws unless the index is complete at `at`, or may be partial. */
+export function readableIndex(owner: ShardOwner, keyspace: NamedKeyspace, wanted: IndexReference, at: At): StoreIndex {
+  const index = findIndex(owner, keyspace, wanted)
+  const { builtAt } = index.record
+  if (wanted.isPartial || (builtAt !== undefined && (at < 0 || at >= builtAt))) return index
+  const details = { keyspace: keyspace.name, index: labelOf(index.record) }
+  if (builtAt === undefined) throw storeErrors.index_building({ ...details, state: 'is being built' })
+  throw storeErrors.index_not_then({ ...details, built: builtAt, asked: at })
 }

@@ -26,12 +26,12 @@ import type {
   TypedEntry,
   TypedPage,
 } from '@orbitkv/store/typed-rules'
-import { checkNames, toLatin1 } from '../encoding.ts'
+import { bytesFrom, checkNames, toLatin1 } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
 import { pageEntriesMax } from '../limits.ts'
 import type { RemoteReader } from '../reader.ts'
 import type { Entry, Page, RangeOptions, ReadOptions } from '../types.ts'
-import { atFixedRevisions, readOptionNames, readOptionsOf } from './listing.ts'
+import { atFixedRevisions, countOnShards, readOptionNames, readOptionsOf } from './listing.ts'
 import { orderOf, withOwnWrites } from './own-writes.ts'
 import { pageOfRange, scan } from './ranges.ts'
 import { type IndexEntry, indexesOf, type RemoteIndexes, referenceOf } from './remote-indexes.ts'
@@ -76,9 +76,9 @@ export class IndexReader<Key, Value> {
     await this.#indexes.prepareRead(this.#index, options)
     if (this.#reader.raw instanceof RemoteTransaction) return countOf(this.range(options))
     const { limit = Number.MAX_SAFE_INTEGER } = options
-    return atFixedRevisions(this.#reader, () =>
-      this.#count({ ...readOptionsOf(options), ...this.#index.rangeOf(options) }, limit),
-    )
+    const range = { ...readOptionsOf(options), ...this.#index.rangeOf(options) }
+    const counted = this.#index.identity.fields && (await countOnShards(this.#entries, range, limit))
+    return counted ?? atFixedRevisions(this.#reader, () => this.#count(range, limit))
   }
 
   /** Counts the entries that their records produce. A page needs no values if all its entries are trusted. */
@@ -111,13 +111,13 @@ export class IndexReader<Key, Value> {
 
   page(options: IndexKeyRange & ReadOptions & PageOptions<Key, Value> = {}): Promise<TypedPage<Key, Value>> {
     checkListing(options, [...readOptionNames, ...pageOptionNames])
-    return pageOf(this.#index.listOf(options), this.#index.rangeOf(options), options, (range, limit) =>
-      this.#read(range, limit, options),
+    return pageOf(this.#index.listOf(options), this.#index.rangeOf(options), options, (range, limit, used) =>
+      this.#read(range, limit, options, used),
     )
   }
 
   /** Reads the first entries of a range. One request nearly always has them all, and needs none of the steps of a scan. */
-  async #read(range: ByteRange, limit: number, options: ReadOptions): Promise<Positioned<Key, Value>[]> {
+  async #read(range: ByteRange, limit: number, options: ReadOptions, used = limit): Promise<Positioned<Key, Value>[]> {
     const found: Positioned<Key, Value>[] = []
     const reader = this.#entries
     if (!(reader instanceof RemoteTransaction) && limit <= pageEntriesMax) {
@@ -128,7 +128,8 @@ export class IndexReader<Key, Value> {
       if (checking !== undefined) await checking
       const check = new EntryCheck(this.#index)
       for (const stored of page.entries as readonly Entry[] as readonly IndexEntry[]) {
-        const entry = this.#admit(check, stored.key, stored.key.subarray(stored.keyOffset), stored, false)
+        const isUnused = found.length >= used && this.#index.identity.fields
+        const entry = isUnused ? found[0][1] : this.#admit(check, stored.key, stored.key.slice(stored.keyOffset), stored, false)
         if (entry !== undefined) found.push([stored.key, entry])
       }
       if (page.cursor === undefined || found.length === limit) return found
@@ -143,9 +144,11 @@ export class IndexReader<Key, Value> {
     check: EntryCheck,
     position: Uint8Array,
     key: Uint8Array,
-    { value: bytes, revision }: Entry,
+    { value, revision }: Entry,
     isOwn: boolean,
   ): TypedEntry<Key, Value> | undefined {
+    // It is a view of the reply, which a program's own codec could keep.
+    const bytes = this.#index.identity.fields ? value : bytesFrom(value)
     const record = { key, value: bytes, revision }
     try {
       const entry = this.#reader.decodeEntry(record)

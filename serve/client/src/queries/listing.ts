@@ -1,12 +1,15 @@
 /** Counts, pages and clears the keys of a typed keyspace. */
 
+import { hasCode } from '@orbitkv/base'
 import { checkListing, clearAll, countOf, listOf, pageOf, pageOptionNames } from '@orbitkv/store/typed-queries'
 import { encodedBounds, type PageOptions, type TypedPage, type TypedRange } from '@orbitkv/store/typed-rules'
 import { writeAtomically } from '../atomic-write.ts'
 import { deleteOperation, toBytes } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
 import { fixedScansMax } from '../limits.ts'
-import type { ReadOptions } from '../types.ts'
+import { slotOfRange } from '../nodes.ts'
+import { RemoteReader } from '../reader.ts'
+import type { RangeOptions, ReadOptions } from '../types.ts'
 import { RemoteWriter } from '../writer.ts'
 
 export const readOptionNames: readonly string[] = ['timeout', 'signal', 'consistency', 'session']
@@ -15,12 +18,33 @@ export function readOptionsOf({ timeout, signal, consistency, session }: ReadOpt
   return { timeout, signal, consistency, session }
 }
 
-export function count<Key, Value>(
+export async function count<Key, Value>(
   reader: TypedReader<Key, Value>,
   options: TypedRange<Key> & ReadOptions = {},
 ): Promise<number> {
   checkListing(options, readOptionNames)
-  return atFixedRevisions(reader, () => countOf(keysOf(reader, options)))
+  const counted = await countOnShards(reader.raw, reader.encodeRange(options), options.limit)
+  return counted ?? atFixedRevisions(reader, () => countOf(keysOf(reader, options)))
+}
+
+/** Resolves to undefined unless every shard can count its part of the range without visiting it. */
+export async function countOnShards(
+  reader: TypedReader<unknown, unknown>['raw'],
+  { gt, gte, lt, lte, ...options }: RangeOptions,
+  limit = Infinity,
+): Promise<number | undefined> {
+  if (!(reader instanceof RemoteReader) || reader.scope.snapshot !== undefined) return undefined
+  const { keyspace } = reader.scope
+  const scan = { gt, gte, lt, lte, limit: 0, index: keyspace?.index }
+  const sending = { slot: slotOfRange(scan), weight: Infinity }
+  try {
+    const count = await reader.remote.batcher.run({ op: 'scan', key: '', keyspace, scan }, options, sending)
+    return typeof count === 'number' ? Math.min(count, limit) : undefined
+  } catch (error) {
+    // A cluster with a node of the last release refuses the request.
+    if (hasCode(error, 'http.bad_request')) return undefined
+    throw error
+  }
 }
 
 /** Starts `scan` again, a few times, if the server has not kept the revisions that its range reads. */

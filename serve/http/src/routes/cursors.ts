@@ -24,10 +24,10 @@ export function readPage(
   if (cursor === undefined || cursor === 'fixed') {
     const first = withSession(router, request, (session) => session.scanAtOnce(whole))
     const mayFix = request.query.snapshot === undefined
-    return andThen(first, ({ entries, hasMore }) => {
+    return andThen(first, ({ entries, hasMore, count }) => {
       // Most scans have one page, and need no hold. The others read their first page again.
       if (cursor === 'fixed' && hasMore && mayFix) return readFixedPage(router, request, whole, undefined)
-      return { entries, hasMore, cursorAfter: cursorOfKey }
+      return { entries, hasMore, count, cursorAfter: cursorOfKey }
     })
   }
   const [place, revisions, ...rest] = cursor.split('~')

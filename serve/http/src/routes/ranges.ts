@@ -3,7 +3,7 @@
 import { andThen } from '@orbitkv/base'
 import { compileGlob, type Glob } from '@orbitkv/bytes'
 import { accessKeyOf, type Entry, type KeyRange, kvErrors, type Page, type Scan, toKeyRange } from '@orbitkv/kv'
-import { Intake, type Router } from '@orbitkv/routing'
+import { clusterVersions, Intake, type Router } from '@orbitkv/routing'
 import type { TimeSlice } from '@orbitkv/runtime'
 import { type IndexedOperation, type PackedPage, packedScanPath, sharedScanEntriesMax } from '@orbitkv/wire'
 import * as v from 'valibot'
@@ -131,7 +131,8 @@ function packedScanRoute(router: Router): Route {
         if (takesSnapshot && scan.cursor) throw kvErrors.bad_token({ name: 'cursor' })
         if (takesSnapshot) caller.authorize('orbit.at')
         const { index, limit, reverse = false } = scan
-        if (limit < 1 || limit > pageEntriesMax) validate(pageQuery.limit, String(limit), 'query.limit')
+        const mayCount = router.clusterVersion >= clusterVersions.fieldIndexes && !takesSnapshot && !scan.cursor
+        if (limit < (mayCount ? 0 : 1) || limit > pageEntriesMax) validate(pageQuery.limit, String(limit), 'query.limit')
         return admitScan(caller, toKeyRange(scan), { keyspace, index, limit, reverse, keysOnly })
       })
       const scans = batch.admitted
@@ -139,7 +140,7 @@ function packedScanRoute(router: Router): Route {
       if (takesSnapshot) {
         const read = withSession(router, request, (session) => session.scanAtNewSnapshot(scans[0]))
         return andThen(read, ({ snapshot, result }) =>
-          batch.reply([{ snapshot, result: packedPageOf(result, cursorOfKey) }]),
+          batch.reply([{ snapshot, result: packedPageOf(result, cursorOfKey) as PackedPage }]),
         )
       }
       if (!isShared) {
@@ -156,7 +157,8 @@ function packedScanRoute(router: Router): Route {
   })
 }
 
-function packedPageOf({ entries, hasMore }: Page, cursorAfter: (key: Uint8Array) => string): PackedPage {
+function packedPageOf({ entries, hasMore, count }: Page, cursorAfter: (key: Uint8Array) => string): PackedPage | number {
+  if (count !== undefined) return count
   const last = hasMore ? entries.at(-1) : undefined
   const named = entries.map((entry) => (entry.type === 'string' ? entry : { ...entry, collection: entry.type }))
   return { entries: named, cursor: last && cursorAfter(last.key) }

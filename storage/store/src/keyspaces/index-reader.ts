@@ -28,6 +28,7 @@ import { checkListing, checkReady, countOf, type Positioned, pageOf, pageOptionN
 import { plainCopy } from './plain-copy.ts'
 import {
   countAtOneRevision,
+  countInMemory,
   decodedKey,
   decodedValue,
   isExpired,
@@ -36,8 +37,9 @@ import {
   recordsPerStepMax,
   type State,
   stateOfRange,
+  typedEntry,
 } from './reading.ts'
-import { keyOfEntry, type StoreIndex, storedEntryOf } from './store-index.ts'
+import { keyOfEntry, keyOffsetOf, type StoreIndex, storedEntryOf } from './store-index.ts'
 import type { IndexReader, IndexReads, TypedEntry } from './types.ts'
 
 /** An index entry and the primary key that it points to. */
@@ -146,8 +148,8 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
       this.storeIndex.functions.listOf(options),
       this.storeIndex.functions.rangeOf(options),
       options,
-      (range, limit) =>
-        this.entriesInMemory(range, limit) ??
+      (range, limit, used) =>
+        this.entriesInMemory(range, limit, used) ??
         this.entriesAsync(range, limit, (found, entry) => [entry, found] as const),
     )
   }
@@ -190,19 +192,27 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
   }
 
   /** The first entries of a range, or undefined unless they are few and in memory. No write can run during this step. */
-  protected entriesInMemory(range: Range, limit: number): Positioned<Key, Value>[] | undefined {
+  protected entriesInMemory(range: Range, limit: number, used: number = limit): Positioned<Key, Value>[] | undefined {
     if (limit > recordsPerStepMax) return undefined
     const { engine, keyspace, state } = this.reading
     const entries = readInMemory(() => {
       this.assertReadable()
-      const check = new EntryCheck(this.storeIndex.functions)
+      const { id, fields } = this.storeIndex.record
+      const check = fields ? undefined : new EntryCheck(this.storeIndex.functions)
       const entries: Positioned<Key, Value>[] = []
       let visited = 0
-      for (const stored of engine.range(this.storeIndex.record.id, { ...range, at: state.at })) {
-        const { entry, key } = foundIn(stored)
-        const record = engine.get(keyspace.record.id, key, 0, key.length, state.at)
+      for (const stored of engine.range(id, { ...range, at: state.at, expected: limit })) {
+        const entry = copyKey(stored)
+        const keyStart = keyOffsetOf(stored)
+        const record = engine.get(keyspace.record.id, entry, keyStart, entry.length, state.at)
         if (record instanceof ColdRecord || ++visited > recordsPerStepMax) return missed
-        const found = this.#typed(state, check, entry, key, record)
+        if (!this.isLive(record)) continue
+        // The entries of an index of fields need no check, so one that only shows that there are more is not decoded.
+        const found = check
+          ? this.#typed(state, check, entry, entry.slice(keyStart), record)
+          : entries.length < used
+            ? typedEntry(this.reading, record)
+            : entries[0][1]
         if (found !== undefined && entries.push([entry, found]) === limit) break
       }
       return entries
@@ -307,19 +317,11 @@ export class StoreIndexReader<Key, Value> extends EntryReader<Key, Value> implem
   override async count(options: IndexKeyRange = {}): Promise<number> {
     checkListing(options, [])
     const range = this.storeIndex.functions.rangeOf(options)
-    const counted = this.#countEntries(range)
-    if (typeof counted === 'number') return Math.min(counted, options.limit ?? counted)
-    return countAtOneRevision(this.reading.state, (at) => this.#count(range, options.limit, at))
-  }
-
-  /** An index of fields has no stale entries, so the engine can count them unless a record may have expired. */
-  #countEntries(range: Range): number | undefined | typeof missed {
-    const { state, countLive } = this.reading
-    if (this.storeIndex.record.fields === undefined || state.at !== published) return undefined
-    return readInMemory(() => {
-      this.assertReadable()
-      return countLive(this.storeIndex.record.id, range)
-    })
+    this.assertReadable()
+    // An index of fields has no stale entries.
+    const { record } = this.storeIndex
+    const counted = record.fields && countInMemory(this.reading, record, range, options.limit)
+    return counted ?? countAtOneRevision(this.reading.state, (at) => this.#count(range, options.limit, at))
   }
 
   async #count(range: Range, limit: number | undefined, at: At): Promise<number> {

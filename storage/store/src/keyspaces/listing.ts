@@ -69,7 +69,8 @@ export function listOf<Key>(keyspace: string, codec: Codec<Key>, { prefix }: { r
 
 /**
  * A cursor names a gap between two positions, and the way to go from there. It belongs to `list` and to its direction. It does
- * not belong to the bounds, which often move with the time of the request. `scan` may return all its entries together.
+ * not belong to the bounds, which often move with the time of the request. `scan` may return all its entries together. Of
+ * those after the first `used`, only the number counts.
  */
 export async function pageOf<Key, Value>(
   list: string,
@@ -78,6 +79,7 @@ export async function pageOf<Key, Value>(
   scan: (
     range: ByteRange,
     limit: number,
+    used: number,
   ) => AsyncIterable<Positioned<Key, Value>> | Eventually<Positioned<Key, Value>[]>,
 ): Promise<TypedPage<Key, Value>> {
   const { limit = defaultPageEntries, cursor, filter } = options
@@ -90,7 +92,7 @@ export async function pageOf<Key, Value>(
   const found: Positioned<Key, Value>[] = []
   let gap = start
   for (let read = 0, step = limit + 1; step > 0; step = Math.min(2 * step, filteredPerStep, filteredMax - read)) {
-    const started = scan(beyond({ ...range, reverse }, gap), step)
+    const started = scan(beyond({ ...range, reverse }, gap), step, filter ? step : limit)
     const scanned = started instanceof Promise ? await started : started
     const some = Array.isArray(scanned) ? scanned : []
     if (some !== scanned) for await (const one of scanned) some.push(one)

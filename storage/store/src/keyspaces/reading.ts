@@ -38,6 +38,12 @@ export interface State {
 
 type Codecs<Key, Value> = Pick<KeyspaceOptions<Key, Value>, 'key' | 'value' | 'schema'>
 
+/** A keyspace, or an index with the keyspace that it belongs to. */
+interface Counted {
+  readonly id: Keyspace
+  readonly of?: Keyspace
+}
+
 export interface Reading<Key, Value> {
   readonly engine: Pick<Engine, 'get' | 'getAsync' | 'range' | 'rangeAsync'>
   readonly state: State
@@ -48,8 +54,8 @@ export interface Reading<Key, Value> {
   readonly build: (index: NamedKeyspace['indexes'][number], options: ReadyOptions) => Promise<void>
   /** The stored name of each index that the handle declares. */
   readonly indexNames: ReadonlyMap<string, string>
-  /** Counts the committed keys of a range without visiting them. Returns undefined if that could count one that has expired. */
-  readonly countLive: (keyspace: Keyspace, range: Range) => number | undefined
+  /** Applies `countLive` to the committed state. It is undefined on an engine that would visit the range anyway. */
+  readonly countLive: ((counted: Counted, range: Range) => number | undefined) | undefined
 }
 
 /** Finds an index by name. Throws `store.no_such_index` if the program has not declared it. */
@@ -88,13 +94,37 @@ export async function countAtOneRevision(state: State, count: (at: At) => Promis
   }
 }
 
-/** Implements `Reading.countLive`. The keys of the expiry index start with their time. */
-export function countLive(engine: Engine, now: number, keyspace: Keyspace, range: Range): number | undefined {
-  if (engine.capabilities.scansToCount === true) return undefined
+/**
+ * Counts a range of a keyspace, or of one of its indexes, without visiting it. Returns undefined if a record of the keyspace
+ * may have expired without having been deleted yet.
+ */
+export function countLive(
+  source: Pick<Engine, 'range' | 'count'>,
+  now: number,
+  { id, of = id }: Counted,
+  range: Range,
+): number | undefined {
+  // A key of the expiry index starts with a time and a keyspace.
   const lt = Buffer.alloc(8)
   lt.writeBigUInt64BE(BigInt(Math.floor(now) + 1))
-  for (const _ of engine.range(expiryKeyspace, { lt, limit: 1, at: published })) return undefined
-  return engine.count(keyspace, { ...range, at: published })
+  let due = 0
+  for (const { bytes, keyStart } of source.range(expiryKeyspace, { lt, at: range.at ?? published })) {
+    const keyspace = new DataView(bytes.buffer, bytes.byteOffset).getUint32(keyStart + lt.length)
+    if (keyspace === of || ++due > recordsPerStepMax) return undefined
+  }
+  return source.count(id, range)
+}
+
+/** The number of records or index entries in a range, if that can be told at once. */
+export function countInMemory(
+  { state, countLive }: Pick<Reading<unknown, unknown>, 'state' | 'countLive'>,
+  counted: Counted,
+  range: Range,
+  limit: number = Number.POSITIVE_INFINITY,
+): number | undefined {
+  if (countLive === undefined || state.at !== published) return undefined
+  const count = readInMemory(() => countLive(counted, { ...range, at: published }))
+  return typeof count === 'number' ? Math.min(count, limit) : undefined
 }
 
 /** The most records that an asynchronous read visits in one synchronous step. */

@@ -144,7 +144,11 @@ export function storedEntryOf(found: RecordView): StoredEntry {
 }
 
 /** Returns a copy of the primary key in an index entry. */
-export function keyOfEntry({ bytes, keyStart, keyBytes, valueStart }: RecordView): Uint8Array {
-  const offset = (bytes[valueStart] << 8) | bytes[valueStart + 1]
-  return bytes.slice(keyStart + offset, keyStart + keyBytes)
+export function keyOfEntry(found: RecordView): Uint8Array {
+  return found.bytes.slice(found.keyStart + keyOffsetOf(found), found.keyStart + found.keyBytes)
+}
+
+/** Where the primary key starts in an index entry. */
+export function keyOffsetOf({ bytes, valueStart }: RecordView): number {
+  return (bytes[valueStart] << 8) | bytes[valueStart + 1]
 }

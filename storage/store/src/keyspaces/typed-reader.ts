@@ -13,6 +13,7 @@ import type { PageOptions, TypedPage } from './database-types.ts'
 import { checkListing, countOf, listOf, pageOf, pageOptionNames } from './listing.ts'
 import {
   countAtOneRevision,
+  countInMemory,
   decodedValue,
   isExpired,
   type Reading,
@@ -132,7 +133,11 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
   async count(options: TypedRange<Key> = {}): Promise<number> {
     checkListing(options, [])
     const range = this.toRange(options)
-    return countAtOneRevision(this.reading.state, (at) =>
+    const { state, keyspace } = this.reading
+    state.assertReadable()
+    const counted = countInMemory(this.reading, keyspace.record, range, options.limit)
+    if (counted !== undefined) return counted
+    return countAtOneRevision(state, (at) =>
       countOf(
         this.scan(
           () => ({ ...range, at }),
