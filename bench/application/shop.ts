@@ -59,7 +59,14 @@ export class Customers {
   userOf(number: number): User {
     const city = `city${number % Math.floor(this.count / usersPerCity)}`
     const joined = new Date(1.7e12 + number)
-    const user = { email: this.#emailOf(number), city, name: `Customer ${number}`, visits: 0, joined, bio: 'x'.repeat(127) }
+    const user = {
+      email: this.#emailOf(number),
+      city,
+      name: `Customer ${number}`,
+      visits: 0,
+      joined,
+      bio: 'x'.repeat(127),
+    }
     if (Math.imul(number, 0x9e3779b1) >>> 0 > 2 ** 32 / 10) return user
     const orders = Array.from({ length: 20 }, (_, at) => ({ item: `Thé n° ${at}`, price: { cents: number + at } }))
     return { ...user, bio: 'Née à Besançon, vit à Zürich. '.repeat(30), orders }

@@ -53,7 +53,12 @@ export async function sqliteShop(count: number, after: After): Promise<Shop> {
       overwrite() {
         const [id, user] = customers.movedUser()
         const update = 'email = excluded.email, city = excluded.city, doc = excluded.doc'
-        sql(`insert into users values (?, ?, ?, ?) on conflict (id) do update set ${update}`).run(id, user.email, user.city, JSON.stringify(user))
+        sql(`insert into users values (?, ?, ?, ?) on conflict (id) do update set ${update}`).run(
+          id,
+          user.email,
+          user.city,
+          JSON.stringify(user),
+        )
       },
       insert: () => insert(...customers.newUser()),
       merge: () =>

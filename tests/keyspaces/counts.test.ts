@@ -102,8 +102,11 @@ test('the later pages of a count leave out what has expired since its revision',
 test('a count leaves out a record that has expired but has not been deleted', async (t) => {
   const { db, stores } = await start(t, 1)
   const indexes = { byRank: { fields: ['rank'] } } as const
-  const [served, embedded] = [db, asDatabase(stores[0])].map((one) => one.keyspace<{ rank: number }>('ranks', { indexes }))
-  const counts = () => Promise.all([served, served.index('byRank'), embedded, embedded.index('byRank')].map((one) => one.count()))
+  const [served, embedded] = [db, asDatabase(stores[0] as never)].map((one: Database) =>
+    one.keyspace<{ rank: number }>('ranks', { indexes }),
+  )
+  const counts = () =>
+    Promise.all([served, served.index('byRank'), embedded, embedded.index('byRank')].map((one) => one.count()))
   await served.put('a', { rank: 1 })
   await served.put('b', { rank: 2 }, { ttl: 60_000 })
   assert.deepEqual(await counts(), [2, 2, 2, 2])

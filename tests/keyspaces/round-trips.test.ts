@@ -78,7 +78,7 @@ test("a transaction's range takes the snapshots that it lacks, and keeps those t
       if (seen.length === 0) await counts.batch().put('a', 10).put('b', 20).commit()
       seen.push((await collect(counts.in(tx).range())).map(({ value }) => value))
     })
-  assert.deepEqual((await requestsOf(run)).slice(0, 3), [read, 'transaction', scan])
+  assert.deepEqual((await requestsOf(run)).slice(0, 3), [read, write, scan])
   assert.deepEqual(seen, [
     [1, 20],
     [10, 20],

@@ -43,12 +43,27 @@ export interface Findings extends WriteResult {
   readonly counts: readonly (readonly [index: number, count: number])[]
 }
 
+/** Where the result of a write is recorded, so that it takes effect once. */
+export interface Memory {
+  /** The result of an earlier copy of the write. */
+  recall(): WriteResult | undefined
+  toChange(result: WriteResult): Change | undefined
+}
+
 /** The approximate number of bytes that the log adds to each key and value. */
 const recordOverheadBytes = 64
+
+export function receiptMemoryOf(owner: ShardOwner, write: Write): Memory | undefined {
+  const receipt = receiptOf(write)
+  return (
+    receipt && { recall: () => recall(owner, receipt), toChange: (result) => receipt.toChange(result, owner.now()) }
+  )
+}
 
 export async function writeAcrossShards(
   shard: Shard,
   given: Write,
+  memory: Memory | undefined,
   acknowledgement: Acknowledgement,
   apply: (work: Work, records: readonly Change[]) => void,
 ): Promise<WriteResult> {
@@ -56,7 +71,6 @@ export async function writeAcrossShards(
   const claims = fieldClaimsOf(owner, given.mutations).map((claim) => ({ ...claim, isOwn: false }))
   const write = claims.length === 0 ? given : { ...given, conditions: [...given.conditions, ...claims] }
   const { parts, checks } = partsOf(shard, write)
-  const receipt = receiptOf(write)
   const plannedFor = uniqueFieldsOf(owner, given.mutations)
   let isOutdated = false
   const decide = (
@@ -65,19 +79,19 @@ export async function writeAcrossShards(
     own: Work,
   ): Decision<WriteResult> => {
     // Another copy of the request may have been decided while this one waited.
-    const recorded = recall(owner, receipt)
+    const recorded = memory?.recall()
     if (recorded !== undefined) return { isCommitted: false, value: recorded }
     // An index may have been declared or dropped before this shard's part had its locks.
     isOutdated = uniqueFieldsOf(owner, given.mutations) !== plannedFor
     if (isOutdated) return { isCommitted: false, value: votes[0].value }
     const value = records === undefined ? votes.at(-1)!.value : tally(write, votes, owner.revision + 1)
-    const receipts = receipt === undefined ? [] : [receipt.toChange(value, owner.now())]
+    const receipts = [memory?.toChange(value) ?? []].flat()
     const isCommitted = records !== undefined && value.failedCondition < 0
     if (isCommitted) apply(own, [...records, ...receipts])
     else append(owner, receipts)
     return { isCommitted, value }
   }
-  const recorded = recall(owner, receipt)
+  const recorded = memory?.recall()
   const outcome = recorded
     ? undefined
     : await coordinate(shard, {
@@ -89,9 +103,9 @@ export async function writeAcrossShards(
         ticket: write.ticket,
         decide,
       })
-  if (isOutdated) return loadAndRun(shard, () => writeAcrossShards(shard, given, acknowledgement, apply))
-  const { revision, deleted, failedCondition } = recorded ?? outcome!.value
-  if (failedCondition >= 0) return { revision, deleted, failedCondition }
+  if (isOutdated) return loadAndRun(shard, () => writeAcrossShards(shard, given, memory, acknowledgement, apply))
+  const { revision, deleted, failedCondition, isStale } = recorded ?? outcome!.value
+  if (failedCondition >= 0) return { revision, deleted, failedCondition, ...(isStale && { isStale }) }
   const revisions = outcome?.isCommitted
     ? Array.from(outcome.results, ([id, reply]) => [id, reply.revision] as const)
     : await Promise.all([...parts.keys()].map((id) => revisionAfterTransactions(shard, id)))

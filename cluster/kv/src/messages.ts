@@ -108,12 +108,14 @@ export interface Increment extends Keyed {
   readonly lease?: number | undefined
 }
 
-/** An atomic write on one shard, among independent writes. It has a mutation. */
+/** An atomic write among independent writes. It has a mutation. */
 export interface GroupedWrite extends Pick<Write, 'conditions' | 'mutations' | 'intent'> {
   readonly op: 'write'
   readonly index: number
   /** It fails unless the write with the index before its own has succeeded, and then expects that write's revision. */
   readonly follows?: boolean | undefined
+  /** Whether only its first key must be on the group's shard. Otherwise a key of another shard makes the group fail. */
+  readonly maySpan?: boolean | undefined
 }
 
 export type GroupMember = KeyWrite | Increment | GroupedWrite
@@ -200,6 +202,13 @@ export interface Write {
   readonly order?: Order | undefined
   /** Default: `transaction`. */
   readonly intent?: Intent | undefined
+}
+
+/** Independent writes of one shard. */
+export interface WriteGroup extends Pick<Write, 'timeoutMs' | 'ticket' | 'order'> {
+  readonly kind: 'writes'
+  readonly writes: readonly GroupMember[]
+  readonly lane: Lane | undefined
 }
 
 export interface WriteResult {
@@ -339,12 +348,7 @@ export type KvRequest =
   | LeaseRequest
   | TokenRequest
   | KeyspaceRequest
-  | {
-      readonly kind: 'writes'
-      readonly writes: readonly GroupMember[]
-      readonly lane: Lane | undefined
-      readonly order?: Order | undefined
-    }
+  | WriteGroup
   | { readonly kind: 'batch'; readonly requests: readonly (Get | Write)[] }
   | { readonly kind: 'scan'; readonly scan: Scan; readonly at: number | undefined }
   // Each scan is short, and none is fixed.

@@ -80,6 +80,15 @@ export function ownsKey(shard: Shard, bytes: Uint8Array, start = 0, end: number 
   return shard.ownership === undefined || shard.owns(slotOf(bytes, start, end))
 }
 
+/** Cuts a page without values where it would end if it had them. */
+export function withinReply(page: Page): Page {
+  let bytes = 0
+  const last = page.entries.findIndex(({ key, size }) => (bytes += key.length + size) >= replyBytesMax)
+  return last < 0 || last === page.entries.length - 1
+    ? page
+    : { entries: page.entries.slice(0, last + 1), hasMore: true }
+}
+
 export function mergePages(pages: readonly Page[], { reverse, limit, fixed }: Scan): Page {
   if (pages.length === 1 && !fixed) return pages[0]
   if (limit === 0) {

@@ -1,6 +1,6 @@
 /** The key-value service of one shard. The shard host holds each reply until the data that it read has committed. */
 
-import { partitionBytesOf, partitionedCodec } from '@orbitkv/codecs'
+import { hasCode } from '@orbitkv/base'
 import { type At, type Change, gather, Loads, latest, published } from '@orbitkv/engine'
 import { type Call, routingErrors, slotCount } from '@orbitkv/routing'
 import { TimeSlice } from '@orbitkv/runtime'
@@ -18,24 +18,28 @@ import { keyspacesOf, suppliedUpdates } from '@orbitkv/store'
 import type { Participant, Vote } from '@orbitkv/transactions'
 import { listKeyspaces, otherDataOf } from './catalog.ts'
 import { type AttemptOutcome, giveWay, noteAttempt, noteGrouped } from './contests.ts'
-import { changesOf, type Findings, vote, type Work, writeAcrossShards } from './cross-shard.ts'
+import {
+  changesOf,
+  type Findings,
+  type Memory,
+  receiptMemoryOf,
+  vote,
+  type Work,
+  writeAcrossShards,
+} from './cross-shard.ts'
 import { failedOutcome, kvErrors } from './errors.ts'
 import { changesIndexes, runKeyspaceRequest } from './indexes/build.ts'
 import { indexesOf } from './indexes/entries.ts'
 import { checkFieldClaims, fieldClaimsOf, hasGlobalUniqueFields, isAdded } from './indexes/field-claims.ts'
-import { runBatchSeparately, writeGroupSeparately } from './indexes/separate-writes.ts'
 import { checkWritable } from './indexes/updates.ts'
 import { accessKeyOf } from './keyspaces.ts'
 import { LaneRecord } from './lane-record.ts'
 import { lockedKeysOfRequest } from './locked-keys.ts'
 import {
   type Claim,
-  type Condition,
   dataKeyspace,
   type Get,
-  type GroupedWrite,
   type GroupMember,
-  type Keyed,
   type KvRequest,
   type LeaseRequest,
   type Outcome,
@@ -43,15 +47,33 @@ import {
   type ShardStats,
   serviceName,
   type Write,
+  type WriteGroup,
   type WriteResult,
 } from './messages.ts'
-import { ownsKey, slotOfRead } from './ranges.ts'
+import { ownsKey, slotOfKey, slotOfRead } from './ranges.ts'
 import { entryOf, findRecord, stateAt, ValueSlab } from './reads.ts'
 import { receiptOf } from './receipt.ts'
+import {
+  firstKeyOf,
+  isClaim,
+  isGrouped,
+  isLongBatch,
+  keysOf,
+  noteLoad,
+  readsAt,
+  readsNewestKeys,
+  slotsOf,
+  slotsOfParts,
+  spansSlots,
+  writesOf,
+} from './requests.ts'
 import { outOfOrder, RunOrder } from './run-order.ts'
+import { KvSession } from './session.ts'
 import { historyInSlices, partSize, scanEach, scanInSlices } from './slices.ts'
+import { type GroupHost, type Parts, partsOf, SpanningGroup } from './spanning-group.ts'
 import { runTokenRequest } from './tokens.ts'
 import { WatchTable } from './watch-table.ts'
+import { inWaves } from './waves.ts'
 import { applyWriteGroup, loadWriteGroup, refuseWriteGroup } from './write-group.ts'
 import { append, applyWrite } from './writes.ts'
 
@@ -173,10 +195,14 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     // Finding the slots of every key would be wasted on a server with one shard.
     if (isAtomic && locks.isEmpty && this.#ownsAll('all')) return this.#run(request, call)
     const slots = isAtomic ? slotsOf(request) : (call.slots ?? [])
-    if (request.kind === 'writes' && isAtomic && !this.#ownsAll(slots))
-      return (
-        this.#writeGroupSeparately(request, call) ?? refuseWriteGroup(shard.store.owner, request.writes, request.lane)
-      )
+    if (request.kind === 'writes' && isAtomic && !this.#ownsAll(slots)) {
+      const isOwned = (write: GroupMember): boolean =>
+        this.#ownsAll(isGrouped(write) && !write.maySpan ? slotsOfParts(write) : [slotOfKey(firstKeyOf(write))])
+      const { writes, lane } = request
+      return writes.every(isOwned)
+        ? this.#writeSpanningGroup(request, call)
+        : refuseWriteGroup(shard.store.owner, writes, lane)
+    }
     if (request.kind === 'write' && !this.#ownsAll(slots)) return this.#writeAcrossShards(request, call)
     if (locks.isEmpty || call.consistency !== 'strong') return this.#run(request, call)
     if (request.kind === 'keyspace' && changesIndexes(request)) return this.#runLocked(request, call, 'all')
@@ -222,14 +248,16 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
           ? this.#writeAcrossShards(request, call)
           : this.#writeGivingWay(request, call)
       case 'writes':
-        return this.#writeGroupSeparately(request, call) ?? this.#writeGroup(request)
+        return (
+          (this.#mayClaimElsewhere(request) && this.#writeSpanningGroup(request, call)) || this.#writeGroup(request)
+        )
       case 'keyspace':
         return runKeyspaceRequest(this.#shard, request)
       case 'token':
         return runTokenRequest(store.owner, request)
       case 'batch':
         if (!this.isRead(request) && this.#mayClaimElsewhere(request))
-          return runBatchSeparately(this.#shard, request.requests, call)
+          return this.#runBatchSeparately(request.requests, call)
         return this.#batch(request.requests, call)
       case 'scan':
         return scanInSlices(this.#shard, request.scan, this.#state(request.at, call))
@@ -305,13 +333,56 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     return this.#mayClaimElsewhere(write) && fieldClaimsOf(owner, write.mutations).some(isAddedGlobally)
   }
 
-  /** Its writes may be waiting for other shards, so the request does not count as run, and no later one may start early. */
-  #writeGroupSeparately(request: Extract<KvRequest, { kind: 'writes' }>, call: Call): Promise<Outcome[]> | undefined {
-    if (!this.#mayClaimElsewhere(request)) return undefined
-    return writeGroupSeparately(this.#shard, request, call, this.#order.allows(request.order))
+  /**
+   * Returns undefined if no write needs another shard. Otherwise the request does not count as run, since its writes may be
+   * waiting, and so no later one may start early.
+   */
+  #writeSpanningGroup(group: WriteGroup, call: Call): Promise<Outcome[]> | undefined {
+    const shard = this.#shard
+    const { writes, lane, order, timeoutMs, ticket } = group
+    const spans = writes.map((write) => write.op !== 'increment' && this.#needsOthers(partsOf(write)))
+    if (!spans.includes(true)) return undefined
+    // A repetition gets its first results in any order, since a new leader knows no names.
+    const isRepeated = lane !== undefined && new LaneRecord(shard.store.owner, lane).results.size > 0
+    if (!isRepeated && !this.#order.allows(order)) throw outOfOrder()
+    const host: GroupHost = {
+      shard,
+      runHere: async (own) => {
+        const request = { ...group, writes: own, order: undefined }
+        return await loadAndRun(shard, () => {
+          if (shard.store.owner.mayMiss) this.load(request)
+          return this.#admit(request, call) as Outcome[]
+        })
+      },
+      coordinate: async (parts, memory) =>
+        await loadAndRun(shard, () => this.#coordinate({ ...parts, kind: 'write', timeoutMs, ticket }, memory, call)),
+    }
+    return new SpanningGroup(host, writes, lane).run(spans)
   }
 
-  #writeGroup({ writes, lane, order }: Extract<KvRequest, { kind: 'writes' }>): Outcome[] {
+  #needsOthers(parts: Parts): boolean {
+    try {
+      return !this.#ownsAll(slotsOfParts(parts)) || this.#claimsElsewhere({ ...parts, kind: 'write' })
+    } catch (error) {
+      // The write itself reports its values that collide or cannot be indexed.
+      if (hasCode(error, 'store.index_failed') || hasCode(error, 'store.not_unique')) return false
+      throw error
+    }
+  }
+
+  /** Sends each write that may add a unique value as a request of its own. */
+  #runBatchSeparately(requests: readonly (Get | Write)[], { acknowledgement }: Call): Promise<Outcome[]> {
+    const session = new KvSession(this.#shard.router, { acknowledgement })
+    const send = (at: number): Promise<Outcome> =>
+      session.write(requests[at] as Write).then((value) => ({ value }), failedOutcome)
+    return inWaves(
+      requests.map((one) => ({ keys: keysOf(one), isApart: one.kind === 'write' && this.#mayClaimElsewhere(one) })),
+      (positions) => session.batch(positions.map((at) => requests[at])),
+      (positions) => Promise.all(positions.map(send)),
+    )
+  }
+
+  #writeGroup({ writes, lane, order }: WriteGroup): Outcome[] {
     const { owner } = this.#shard.store
     const isInOrder = this.#order.allows(order)
     if (!isInOrder && !(lane && new LaneRecord(owner, lane).results.size)) throw outOfOrder()
@@ -339,20 +410,24 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   }
 
   /** A merge spans shards if it claims a unique value. The votes have noted its outcome. */
-  async #writeAcrossShards(write: Write, { acknowledgement }: Call): Promise<WriteResult> {
+  async #writeAcrossShards(write: Write, call: Call): Promise<WriteResult> {
     const shard = this.#shard
     const { owner } = shard.store
     // The other shards may not have run the earlier writes.
     if (write.order?.after !== undefined && !receiptOf(write)?.find(owner)) throw outOfOrder()
-    // A client may have guessed that its key is new. Its overwrite must not depend on the shards that a claim needs.
-    const [only, other] = write.mutations
-    if (write.intent && other === undefined && only?.indexed?.replaces === 0 && write.conditions.every(isClaim)) {
-      if (!receiptOf(write)?.find(owner)) checkWritable(owner, only)
-    }
-    const result = await writeAcrossShards(shard, write, acknowledgement, (work, records) => this.apply(work, records))
+    const result = await this.#coordinate(write, receiptMemoryOf(owner, write), call)
     checkFieldClaims(owner, write.mutations, write.conditions.length, result)
     if (write.giveWayMs && result.failedCondition < 0) await giveWay(shard, write, write.giveWayMs)
     return result
+  }
+
+  #coordinate(write: Write, memory: Memory | undefined, { acknowledgement }: Call): Promise<WriteResult> {
+    // A client may have guessed that its key is new. Its overwrite must not depend on the shards that a claim needs.
+    const [only, other] = write.mutations
+    const isGuess =
+      write.intent && other === undefined && only?.indexed?.replaces === 0 && write.conditions.every(isClaim)
+    if (isGuess && memory?.recall() === undefined) checkWritable(this.#shard.store.owner, only)
+    return writeAcrossShards(this.#shard, write, memory, acknowledgement, (work, records) => this.apply(work, records))
   }
 
   #announce(changes: readonly Change[]): void {
@@ -464,64 +539,6 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   }
 }
 
-function isLongBatch(request: KvRequest): boolean {
-  return request.kind === 'batch' && request.requests.length > partSize
-}
-
-function writesOf(request: KvRequest): readonly Write[] {
-  return (request.kind === 'batch' ? request.requests : [request]).filter((one) => one.kind === 'write')
-}
-
-function keysOf(request: KvRequest): readonly Keyed[] {
-  if (request.kind === 'get') return [request]
-  if (request.kind === 'write') return request.mutations
-  if (request.kind === 'writes') {
-    const { writes } = request
-    return writes.some(isGrouped)
-      ? writes.flatMap<Keyed>((one) => (isGrouped(one) ? one.mutations : one))
-      : (writes as readonly Keyed[])
-  }
-  if (request.kind !== 'batch') return []
-  const { requests } = request
-  return requests.every((one) => one.kind === 'get') ? requests : requests.flatMap(keysOf)
-}
-
-/** A partition counts as one key, since it cannot be split either. */
-function noteLoad(load: Shard['load'], request: KvRequest): void {
-  for (const { key, keyspace } of keysOf(request))
-    load.noteKey(key, 0, (keyspace?.keyCodec === partitionedCodec && partitionBytesOf(key)) || key.length)
-  const scans = request.kind === 'scans' ? request.scans : request.kind === 'scan' ? [request.scan] : []
-  for (const { range, keyspace } of scans)
-    if (keyspace?.keyCodec === partitionedCodec && partitionBytesOf(range.gte) > 0)
-      load.noteKey(range.gte, 0, partitionBytesOf(range.gte))
-}
-
-function isGrouped(write: GroupMember): write is GroupedWrite {
-  return write.op === 'write'
-}
-
-function isClaim(condition: Condition): boolean {
-  return 'claimed' in condition
-}
-
-function slotsOf(request: KvRequest): LockedSlots {
-  const writes = request.kind === 'writes' ? request.writes.filter(isGrouped) : writesOf(request)
-  const slots = [...keysOf(request), ...writes.flatMap(({ conditions }) => conditions)].map(slotOfRead)
-  return slots.includes(undefined) ? 'all' : (slots as number[])
-}
-
-function spansSlots(request: KvRequest): boolean {
-  if (request.kind === 'revision') return request.slot === undefined
-  if (request.kind === 'scans') return request.at === undefined && request.scans.map(slotOfRead).includes(undefined)
-  return request.kind === 'scan' && request.at === undefined && slotOfRead(request.scan) === undefined
-}
-
-function readsNewestKeys(request: KvRequest): boolean {
-  if (request.kind === 'batch') return request.requests.some(readsNewestKeys)
-  if (request.kind === 'get' || request.kind === 'scan' || request.kind === 'scans') return request.at === undefined
-  return request.kind === 'write' || request.kind === 'writes' || request.kind === 'revision'
-}
-
 function eventsOf(changes: readonly Change[]): KeyEvent[] {
   const events: KeyEvent[] = []
   for (const { kind, keyspace, key, expiresAt } of changes) {
@@ -530,8 +547,4 @@ function eventsOf(changes: readonly Change[]): KeyEvent[] {
     if (expiresAt !== 0) events.push({ name: 'expire', key })
   }
   return events
-}
-
-function readsAt(request: KvRequest, revision: number): boolean {
-  return (request.kind === 'batch' ? request.requests : [request]).some((one) => 'at' in one && one.at === revision)
 }

@@ -32,7 +32,7 @@ import {
   type WriteResult,
 } from './messages.ts'
 import { formatPosition, formatSession, type Position, parsePosition, partsWith, revisionOfShard } from './position.ts'
-import { mergePages, slotOfKey, slotOfRange, slotOfRead, type Target, targetsOf } from './ranges.ts'
+import { mergePages, slotOfKey, slotOfRange, slotOfRead, type Target, targetsOf, withinReply } from './ranges.ts'
 import { type Revisions, takeSnapshot } from './snapshot.ts'
 import { type StoredGrant, slotOfToken } from './tokens.ts'
 
@@ -79,7 +79,7 @@ export class KvSession {
     const result = await this.#onShardOf(key, (to) =>
       this.#callLeader<WriteResult>(to, { ...write, timeoutMs: to.timeoutMs, ticket }, isRepeatable(write)),
     )
-    for (const [shard, revision] of result.revisions ?? []) this.#note(shard, revision)
+    this.#noteWritten(result)
     checkClaims(write, result)
     return result
   }
@@ -153,8 +153,21 @@ export class KvSession {
    * an atomic write is not divided, since that could change the order of a key's writes. It fails with `kv.spans_shards` instead.
    */
   writeGroup(writes: readonly GroupMember[], lane: Lane | undefined, order?: Order): Promise<Outcome[]> {
-    const call = (target: TimedTarget, own = writes): Promise<Outcome[]> =>
-      this.#callLeader(target, { kind: 'writes', writes: own, lane, order }, lane !== undefined)
+    const hasShards = this.#router.slots.shards.length > 1
+    const ticket = hasShards ? ticketFor(this.#router, this.#options.job) : undefined
+    const call = (target: TimedTarget, own = writes): Promise<Outcome[]> => {
+      const group = { kind: 'writes', writes: own, lane, order } as const
+      if (!hasShards) return this.#callLeader(target, group, lane !== undefined)
+      const called = this.#callLeader<Outcome[]>(
+        target,
+        { ...group, timeoutMs: target.timeoutMs, ticket },
+        lane !== undefined,
+      )
+      return called.then((outcomes) => {
+        for (const one of outcomes) if ('value' in one) this.#noteWritten(one.value as WriteResult)
+        return outcomes
+      })
+    }
     const slots = writes.map((write) => slotOfKey(write.op === 'write' ? write.mutations[0].key : write.key))
     if (writes.length !== 1 && writes.every(({ op }) => op !== 'write')) return this.#perShard(writes, slots, call)
     const send = (map: SlotMap, timeoutMs: number): Promise<Outcome[]> => {
@@ -168,7 +181,37 @@ export class KvSession {
 
   async scan(scan: Scan): Promise<Page> {
     const read = (to: TimedTarget) => this.#read<Page>(to, { kind: 'scan', scan, at: this.#snapshotOf(to) })
-    return mergePages(await this.#onShards(slotOfRead(scan), read), scan)
+    const slot = slotOfRead(scan)
+    const narrow = slot === undefined && this.#isWide(scan) ? (await this.#scanKeysFirst([scan]))[0] : undefined
+    return narrow ?? mergePages(await this.#onShards(slot, read), scan)
+  }
+
+  /** Whether the shards would send so many values that the page does not return that a second round costs less. */
+  #isWide({ limit, keysOnly, fixed }: Scan): boolean {
+    return !keysOnly && fixed === undefined && limit > 2 && this.#router.slots.shards.length > 2
+  }
+
+  /**
+   * Merges the keys of all shards, and then fetches only the values that each page returns. A page is undefined if that has
+   * failed, or if one of its records has changed in between.
+   */
+  async #scanKeysFirst(scans: readonly Scan[]): Promise<(Page | undefined)[]> {
+    const keysOnly = scans.map((scan) => ({ ...scan, keysOnly: true }))
+    const outcomes = scans.length === 1 ? [{ value: await this.scan(keysOnly[0]) }] : await this.scanEach(keysOnly)
+    const pages = outcomes.map((outcome) => ('value' in outcome ? withinReply(outcome.value) : undefined))
+    const gets = scans.flatMap(({ keyspace, ifCached }, at) =>
+      (pages[at]?.entries ?? []).map(
+        ({ key, keyOffset }): Get => ({ kind: 'get', keyspace, key: key.slice(keyOffset), ifCached }),
+      ),
+    )
+    const fetched = (await this.batch(gets)).map((outcome) =>
+      'value' in outcome ? (outcome.value as Entry) : undefined,
+    )
+    return pages.map((page) => {
+      const records = fetched.splice(0, page?.entries.length ?? 0)
+      if (!page?.entries.every(({ revision }, at) => records[at]?.revision === revision)) return undefined
+      return { ...page, entries: page.entries.map((entry, at) => ({ ...entry, value: records[at]!.value })) }
+    })
   }
 
   /** Like `scan`, but it returns no promise if one shard of this thread has the whole page and answers without waiting. */
@@ -200,6 +243,8 @@ export class KvSession {
       this.#read<Outcome<Page>[]>(to, { kind: 'scans', scans: own, at: this.#snapshotOf(to) })
     const slots = scans.map(slotOfRead)
     if (slots.every((slot) => slot !== undefined)) return this.#onceUp(slots, () => this.#perShard(scans, slots, read))
+    const narrow = scans.every((scan) => this.#isWide(scan)) ? await this.#scanKeysFirst(scans) : []
+    if (narrow.length > 0 && narrow.every((page) => page !== undefined)) return narrow.map((value) => ({ value }))
     const byShard = await this.#onShards(undefined, read)
     if (byShard.length === 1) return byShard[0]
     return scans.map((scan, at) => {
@@ -434,6 +479,10 @@ export class KvSession {
     })
     this.#note(shard, revision)
     return value
+  }
+
+  #noteWritten({ revisions = [] }: WriteResult): void {
+    for (const [shard, revision] of revisions) this.#note(shard, revision)
   }
 
   #note(shard: number, revision: number): void {

@@ -97,7 +97,7 @@ export function refuseWriteGroup(owner: ShardOwner, writes: readonly GroupMember
 }
 
 /** `refusal` is the outcome of a write that was not run. */
-function outcomeOf(
+export function outcomeOf(
   owner: ShardOwner,
   write: GroupMember,
   result: WriteResult | undefined,

@@ -16,6 +16,8 @@ export const clusterVersions = {
   heldRuns: 9,
   /** Shards maintain indexes of fields and of partitioned keyspaces, claim their unique values, and count ranges. */
   fieldIndexes: 9,
+  /** A group of writes may have some that span shards. */
+  spanningGroups: 9,
   /** Shards list their keyspaces, and the history of a keyspace's record. */
   keyspaceCatalog: 9,
   /** Shards give the versions of Redis keys, with which a read across shards needs no locks. */

@@ -77,7 +77,7 @@ export class Place extends Job {
 
 export class Admission {
   readonly #intake: Intake
-  readonly #byTicket = new Map<string, Place>()
+  readonly #byTicket = new Map<string, Set<Place>>()
 
   constructor(router: Router) {
     this.#intake = new Intake(router.clock, { places: runningPartsMax, hasRoom: () => false, router })
@@ -94,7 +94,7 @@ export class Admission {
     run: (place: Place) => Promise<Result>,
   ): Promise<Result> {
     const place = new Place(shard)
-    if (ticket !== undefined) this.#byTicket.set(ticket, place)
+    if (ticket !== undefined) this.#byTicket.set(ticket, (this.#byTicket.get(ticket) ?? new Set()).add(place))
     let entry: Eventually<IntakeEntry> | undefined
     try {
       entry = this.#intake.enter({
@@ -109,17 +109,17 @@ export class Admission {
       return await run(place)
     } finally {
       if (!(entry instanceof Promise)) entry?.leave()
-      // The transaction may have been sent again, to another shard of this worker.
-      if (ticket !== undefined && this.#byTicket.get(ticket) === place) this.#byTicket.delete(ticket)
+      const places = ticket === undefined ? undefined : this.#byTicket.get(ticket)
+      if (places?.delete(place) && places.size === 0) this.#byTicket.delete(ticket!)
     }
   }
 
-  /** Does nothing if the transaction has ended. */
+  /** Withdraws the transactions of one request that have not ended. */
   withdraw(ticket: string): void {
-    const place = this.#byTicket.get(ticket)
-    if (place === undefined) return
-    place.isWithdrawn = true
-    place.onWithdrawn?.()
+    for (const place of this.#byTicket.get(ticket) ?? []) {
+      place.isWithdrawn = true
+      place.onWithdrawn?.()
+    }
   }
 
   /** Sends the waiting transactions of a shard on to its next leader. */

@@ -1,6 +1,7 @@
 /**
- * Sends conditional writes of several keys: the commits of batches, transactions and merges. A write on one shard shares a
- * request with others, and is safe to repeat through its lane. Any other goes alone to `/v1/txn`, and gets a receipt.
+ * Sends conditional writes of several keys: the commits of batches, transactions and merges. A write shares a request with
+ * others that need the same shards, and is safe to repeat through its lane. A large one, or one with a range, goes alone to
+ * `/v1/txn`, and gets a receipt.
  */
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
@@ -52,23 +53,31 @@ export function writeAtomically(
   // Without a lane, a shared request has no name, so the next batch could not start early.
   if (weight !== undefined && other === undefined && transport.retriesWrites)
     return sendShared(remote, write, options, { weight, last, hashes: kind === 'batch' ? hashes : [] })
+  const isAcross = !isOnOneShard(remote, write)
   // Batches across shards wait for each other's locks anyway.
-  const isNamed = kind === 'batch' && isOnOneShard(remote, write)
-  const name = isNamed ? transport.uniqueName() : undefined
+  const name = kind === 'batch' && !isAcross ? transport.uniqueName() : undefined
   // A batch that is sent again in its turn is still the same write.
   const delivery = transport.deliveryOf(options)
-  const send = (given: WriteOptions, after?: string[]): Promise<PackedOutcome> =>
-    sendAlone(remote, { ...write, after }, given, { name, delivery })
+  const send = (given: WriteOptions, after?: string[]): Promise<PackedOutcome> => {
+    const alone = (): Promise<PackedOutcome> => sendAlone(remote, { ...write, after }, given, { name, delivery })
+    return isAcross
+      ? transport.loadQueries().then(({ sendAcross }) => sendAcross(remote, write, given, alone))
+      : alone()
+  }
   return turns.run(kind, hashes, send, options, timeoutMs, { name })
 }
 
 /** The weight of a write that can share a request, or undefined for any other. */
 export function sharedWeightOf(remote: Remote, write: AtomicWrite, options: WriteOptions): number | undefined {
+  return isOnOneShard(remote, write) ? weightOf(write, options) : undefined
+}
+
+export function weightOf(write: AtomicWrite, options: WriteOptions): number | undefined {
   if (options.idempotencyKey !== undefined) return undefined
   let weight = write.indexWeight ?? 0
   for (const { key, scan } of write.conditions) weight += scan ? Infinity : partWeight + key.length
   for (const { key, value } of write.operations) weight += partWeight + key.length + (value?.length ?? 0)
-  return weight <= batchWeightMax && isOnOneShard(remote, write) ? Math.max(weight, revisionWeight) : undefined
+  return weight <= batchWeightMax ? Math.max(weight, revisionWeight) : undefined
 }
 
 function isOnOneShard({ transport: { nodes } }: Remote, { conditions, operations, hasClaims }: AtomicWrite): boolean {

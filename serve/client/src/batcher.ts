@@ -27,6 +27,8 @@ export interface Sending<Result> {
   readonly alone?: (() => Promise<Result>) | undefined
   /** Of a scan that needs only one shard. */
   readonly slot?: number | undefined
+  /** Of a write across shards: names them, so that it shares a batch only with writes that wait for the same shards. */
+  readonly span?: string
   /** Default: the bytes of its key and value. */
   readonly weight?: number
   /** Of an atomic write: the turn that it follows, and the keys whose later writes follow it. Without them, it is in its turn. */
@@ -38,10 +40,10 @@ export interface Sending<Result> {
 
 type Options = ReadOptions & WriteOptions & { readonly at?: unknown; readonly durability?: unknown }
 
-/** The batches being filled for one set of options, for all shards and then by slot range (see `Nodes.rangeOf`). */
+/** The batches being filled for one set of options, by their slot range (see `Nodes.rangeOf`) or their span. */
 interface Group {
   readonly options: BatchOptions
-  readonly batches: (BatchTurn | undefined)[]
+  readonly batches: Record<string, BatchTurn | undefined>
   /** Caches `sharedOptionsOf`. */
   sharedOptions?: string
 }
@@ -120,7 +122,7 @@ export class Batcher {
       const last = hash === undefined ? sending.last : this.#turns.last.get(hash)
       const first = write?.operations[0].key ?? key
       const slot = op === 'scan' ? sending.slot : transport.nodes.hasShards ? slotOfKey(first) : 0
-      const turn = this.#turnFor(group, slot, weight, last, sending.isFirst)
+      const turn = this.#turnFor(group, slot, weight, last, sending)
       const { batch } = turn
       const caller: Caller = { operation, resolve, reject, decode, alone, signal }
       assert(batch.size === 0 || turn.weight !== Infinity, 'a sent batch is full')
@@ -154,7 +156,7 @@ export class Batcher {
     const timeoutMs = transport.timeoutOf(options)
     const batchOptions: BatchOptions = { kind, hasKeys, query, timeoutMs, traceparent }
     if (!hasDefaults) name = JSON.stringify(batchOptions)
-    const group = this.#groups.get(name) ?? { options: batchOptions, batches: [] }
+    const group = this.#groups.get(name) ?? { options: batchOptions, batches: {} }
     if (this.#groups.size === 0) clock.defer(this.#flush)
     this.#groups.set(name, group)
     return group
@@ -165,13 +167,13 @@ export class Batcher {
     slot: number | undefined,
     weight: number,
     last: Followed | undefined,
-    isFirst = false,
+    { isFirst, span }: Sending<unknown>,
   ): BatchTurn {
     const { options, batches } = group
     if (last instanceof BatchTurn && last.hasRoom(weight) && sharedOptionsOf(last.group) === sharedOptionsOf(group)) {
       if (last.isFollower || last.group.options.timeoutMs === options.timeoutMs) return last
     }
-    const range = slot === undefined ? 0 : 1 + this.#transport.nodes.rangeOf(slot)
+    const range = span ?? (slot === undefined ? '' : this.#transport.nodes.rangeOf(slot))
     const open = last === undefined ? batches[range] : last.followers?.[range + sharedOptionsOf(group)]
     if (!isFirst && open?.hasRoom(weight)) return open
     // A full request of scans leaves at once, so that the server reads it while this client decodes other pages.

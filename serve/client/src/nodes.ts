@@ -78,6 +78,10 @@ export class Nodes {
     return this.#cluster !== undiscovered
   }
 
+  get version(): number {
+    return this.#cluster.clusterVersion ?? 0
+  }
+
   get hasShards(): boolean {
     return this.#cluster === undiscovered || (this.#cluster.slots?.length ?? 0) > 1
   }

@@ -35,6 +35,8 @@ export interface PackedOperation<Bytes = Uint8Array> {
   /** Whether a get or scan takes a snapshot of its shards, reads at it, and returns its token too. */
   readonly takesSnapshot?: boolean | undefined
   readonly keepExpiry?: boolean | undefined
+  /** Whether an atomic write may need other shards than that of its first key. */
+  readonly maySpan?: boolean | undefined
   readonly idempotencyKey?: string | undefined
   readonly indexed?: PackedIndexing | undefined
   readonly write?: PackedWrite<Bytes> | undefined

@@ -150,7 +150,7 @@ export function lastPerKey(mutations: readonly Mutation[]): Iterable<Mutation> {
   return new Map(mutations.map((mutation) => [nameOf(mutation), mutation])).values()
 }
 
-function nameOf({ keyspace, key }: Keyed): string {
+export function nameOf({ keyspace, key }: Keyed): string {
   return `${keyspace?.name.length ?? 0} ${keyspace?.name ?? ''}${toLatin1(key)}`
 }
 

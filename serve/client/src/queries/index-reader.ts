@@ -129,7 +129,9 @@ export class IndexReader<Key, Value> {
       const check = new EntryCheck(this.#index)
       for (const stored of page.entries as readonly Entry[] as readonly IndexEntry[]) {
         const isUnused = found.length >= used && this.#index.identity.fields
-        const entry = isUnused ? found[0][1] : this.#admit(check, stored.key, stored.key.slice(stored.keyOffset), stored, false)
+        const entry = isUnused
+          ? found[0][1]
+          : this.#admit(check, stored.key, stored.key.slice(stored.keyOffset), stored, false)
         if (entry !== undefined) found.push([stored.key, entry])
       }
       if (page.cursor === undefined || found.length === limit) return found

@@ -20,6 +20,7 @@ import { backoffMs, wasNotRun } from '../retry.ts'
 import type { WriteOptions } from '../types.ts'
 import { findConflict } from './duplicates.ts'
 import { asServerError, indexesOf, mayAddKeys, type RemoteIndexes } from './remote-indexes.ts'
+import { sendAcross } from './spanning-writes.ts'
 import { conflictAfter, retriesOf } from './transaction.ts'
 
 export async function writeOne(
@@ -85,10 +86,14 @@ export async function writeIndexed(remote: Remote, given: AtomicWrite, options: 
         isAlone = true
         return sendAlone(remote, write, options, { delivery })
       }
-      const weight = isAlone ? undefined : sharedWeightOf(remote, write, options)
+      const weight = sharedWeightOf(remote, write, options)
       let found: Replaced | undefined
       try {
-        const written = await (weight === undefined ? alone() : sendShared(remote, write, options, { weight, alone }))
+        const written = await (isAlone
+          ? alone()
+          : weight === undefined
+            ? sendAcross(remote, write, options, alone)
+            : sendShared(remote, write, options, { weight, alone }))
         if (!written.isStale) return written
         found = written.found
       } catch (error) {

@@ -9,6 +9,7 @@ import {
   type Get,
   type GroupMember,
   type KeyWrite,
+  kvErrors,
   type Lane,
   type Outcome,
   type SnapshotRead,
@@ -16,7 +17,7 @@ import {
   type WriteResult,
   withClaims,
 } from '@orbitkv/kv'
-import { Intake, type Router } from '@orbitkv/routing'
+import { clusterVersions, Intake, type Router } from '@orbitkv/routing'
 import { storeErrors } from '@orbitkv/store'
 import {
   type IndexedOperation,
@@ -138,7 +139,7 @@ function writeRoute(router: Router): Route {
       const operations = unpack(router, request.body)
       if (operations.some((operation) => operation.idempotencyKey !== undefined))
         return await writeWithReceipts(router, request, operations)
-      const batch = new PackedBatch(caller, operations, (operation) => admitMember(caller, operation))
+      const batch = new PackedBatch(caller, operations, (operation) => admitMember(router, caller, operation))
       const writes = batch.admitted
       const lane = laneOf(request)
       // The client may send a refused write again, so no later write may follow this request yet.
@@ -169,15 +170,18 @@ async function writeWithReceipts(
   return batch.reply(outcomes.map((outcome, at) => writeResultOf(batch.admitted[at][0], outcome)))
 }
 
-function admitMember(caller: Caller, operation: IndexedOperation): GroupMember {
-  const { op, index, key, keyspace, value, ttl, lease, write } = operation
+function admitMember({ clusterVersion }: Router, caller: Caller, operation: IndexedOperation): GroupMember {
+  const { op, index, key, keyspace, value, ttl, lease, write, maySpan } = operation
   if (write !== undefined) {
     if (write.operations.length === 0 || write.after !== undefined || write.conditions.some(({ scan }) => scan))
       throw httpErrors.bad_request({
         problem: 'a write with a range, with `after` or without operations needs /v1/txn',
       })
+    const needed = clusterVersions.spanningGroups
+    if (maySpan && clusterVersion < needed)
+      throw kvErrors.needs_upgrade({ what: 'a packed write across shards', needed, found: clusterVersion })
     const { conditions, mutations, intent } = withClaims(admitWrite(caller, unpackWrite(write)))
-    return { op: 'write', index, conditions, mutations, intent, follows: write.intent === 'next merge' }
+    return { op: 'write', index, conditions, mutations, intent, follows: write.intent === 'next merge', maySpan }
   }
   if (op !== 'increment') return admitKeyWrite(caller, operation)
   const [, codec, step] = (value!.length < 64 && incrementPattern.exec(String.fromCharCode(...value!))) || []

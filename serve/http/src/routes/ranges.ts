@@ -132,7 +132,8 @@ function packedScanRoute(router: Router): Route {
         if (takesSnapshot) caller.authorize('orbit.at')
         const { index, limit, reverse = false } = scan
         const mayCount = router.clusterVersion >= clusterVersions.fieldIndexes && !takesSnapshot && !scan.cursor
-        if (limit < (mayCount ? 0 : 1) || limit > pageEntriesMax) validate(pageQuery.limit, String(limit), 'query.limit')
+        if (limit < (mayCount ? 0 : 1) || limit > pageEntriesMax)
+          validate(pageQuery.limit, String(limit), 'query.limit')
         return admitScan(caller, toKeyRange(scan), { keyspace, index, limit, reverse, keysOnly })
       })
       const scans = batch.admitted
@@ -157,7 +158,10 @@ function packedScanRoute(router: Router): Route {
   })
 }
 
-function packedPageOf({ entries, hasMore, count }: Page, cursorAfter: (key: Uint8Array) => string): PackedPage | number {
+function packedPageOf(
+  { entries, hasMore, count }: Page,
+  cursorAfter: (key: Uint8Array) => string,
+): PackedPage | number {
   if (count !== undefined) return count
   const last = hasMore ? entries.at(-1) : undefined
   const named = entries.map((entry) => (entry.type === 'string' ? entry : { ...entry, collection: entry.type }))

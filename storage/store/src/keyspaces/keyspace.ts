@@ -130,7 +130,9 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
       codecs: options,
       build: (index, ready) => keyspaces.build(keyspace, index, ready),
       indexNames: new Map(declared.map(({ identity }) => [labelOf(identity), identity.name])),
-      countLive: host.engine.capabilities.scansToCount ? undefined : (counted, range) => countLive(host.engine, host.now(), counted, range),
+      countLive: host.engine.capabilities.scansToCount
+        ? undefined
+        : (counted, range) => countLive(host.engine, host.now(), counted, range),
     })
     this.name = name
     this.#options = options
