@@ -237,6 +237,24 @@ export class KvSession {
     return { snapshot: token, result }
   }
 
+  /** Like `scanEach`, but it returns no promise if one shard of this thread answers all the scans without waiting. */
+  scanEachAtOnce(scans: readonly Scan[]): Eventually<Outcome<Page>[]> {
+    const { snapshot, timeoutMs } = this.#options
+    const map = this.#router.slots
+    const slots = map.shards.length === 1 ? [map.lastSlotOf(map.shards[0])] : scans.map(slotOfRead)
+    const shard = map.shardOfSlot(slots[0] ?? 0)
+    const isOfOneShard = slots.every((slot): slot is number => slot !== undefined && map.shardOfSlot(slot) === shard)
+    if (snapshot !== undefined || !isOfOneShard || this.#router.down.has(shard)) return this.scanEach(scans)
+    const outcomes = this.#readAtOnce<Outcome<Page>[]>(
+      { shard, slots, timeoutMs },
+      { kind: 'scans', scans, at: undefined },
+    )
+    if (!(outcomes instanceof Promise)) return outcomes
+    return outcomes.catch((error) =>
+      hasCode(error, 'routing.wrong_shard') ? this.scanEach(scans) : Promise.reject(error),
+    )
+  }
+
   /** Runs short scans with one call for each shard that they need. Each has its own outcome. */
   async scanEach(scans: readonly Scan[]): Promise<Outcome<Page>[]> {
     const read = (to: TimedTarget, own = scans) =>

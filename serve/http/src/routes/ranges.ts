@@ -150,7 +150,7 @@ function packedScanRoute(router: Router): Route {
       }
       const shared = request.query.ifCached ? scans.map((scan) => ({ ...scan, ifCached: true })) : scans
       return andThen(
-        withSession(router, request, (session) => session.scanEach(shared)),
+        withSession(router, request, (session) => session.scanEachAtOnce(shared)),
         (outcomes) =>
           batch.reply(outcomes.map((one) => ('error' in one ? failureOf(one) : packedPageOf(one.value, cursorOfKey)))),
       )
