@@ -12,6 +12,7 @@ import { clientErrors } from '@orbitkv/client'
 import { connectWith } from '@orbitkv/client/connect'
 import { collect } from '@orbitkv/http/suite'
 import { kvService } from '@orbitkv/kv'
+import type { Clock } from '@orbitkv/runtime'
 import { injectFaults, type RunResult, SimulatedCluster, splitAtRandom } from '@orbitkv/simulation'
 import { transactionService } from '@orbitkv/transactions'
 import { asDatabase, createClient, u64, utf8 } from 'orbitkv/client'
@@ -22,12 +23,13 @@ const faultMs = 1500
 const lateMsMax = 3 * minute
 const unknownCodes = /^(client\.(timeout|connection_lost)|routing\.(timeout|outcome_unknown)|replication\.|store\.lead)/
 /** A full disk would refuse most writes. */
-const refusingFaults = /^full disk/
+export const refusingFaults = /^full disk/
 
 // The simulated clock would not wait for the client to load its second part. The aborted call sends nothing.
 await collect(createClient('http://127.0.0.1:1').history('', { signal: AbortSignal.abort() })).catch(() => {})
 
 type Client = ReturnType<typeof asDatabase>
+type Platform = ReturnType<typeof platformOf>
 
 function keyspacesOf(db: Client) {
   return {
@@ -70,6 +72,34 @@ function write<Put, Deleted>(
   return value === undefined ? target.delete(key) : target.put(key, value)
 }
 
+/** Holds back one request in `oneIn` for up to minutes, and tells the client that its connection was lost. */
+export function withLateCopies(direct: Platform, clock: Clock, random: Random, late: Promise<unknown>[], oneIn = 4): Platform {
+  return {
+    ...direct,
+    http(options) {
+      const http = direct.http(options)
+      const open: typeof http.open = async (url, request, limits) => {
+        if (request.method === 'GET' || !random.chance(oneIn)) return http.open(url, request, limits)
+        const copy = { ...request, body: typeof request.body === 'object' ? request.body.slice() : request.body }
+        const delayMs = random.below(random.pick([100, lateMsMax, lateMsMax]))
+        late.push(clock.sleep(delayMs).then(() => http.open(url, copy, limits).catch(() => {})))
+        throw clientErrors.connection_lost({ url, reason: 'the request is delayed' })
+      }
+      return { ...http, open }
+    },
+  }
+}
+
+export async function outcomeOf(call: Promise<unknown>): Promise<'acknowledged' | 'unknown' | 'refused'> {
+  try {
+    await call
+    return 'acknowledged'
+  } catch (error) {
+    if (!(error instanceof OrbitError)) throw error
+    return unknownCodes.test(error.code) ? 'unknown' : 'refused'
+  }
+}
+
 export async function lateCopiesRun(seed: number): Promise<RunResult> {
   const random = new Random(~seed)
   const services = [transactionService({ randomUint32: () => random.uint32() }), kvService()]
@@ -83,33 +113,9 @@ export async function lateCopiesRun(seed: number): Promise<RunResult> {
   let answered = 0
 
   const direct = platformOf(cluster)
-  const delaying: typeof direct = {
-    ...direct,
-    http(options) {
-      const http = direct.http(options)
-      const open: typeof http.open = async (url, request, limits) => {
-        if (request.method === 'GET' || !random.chance(4)) return http.open(url, request, limits)
-        const copy = { ...request, body: typeof request.body === 'object' ? request.body.slice() : request.body }
-        const delayMs = random.below(random.pick([100, lateMsMax, lateMsMax]))
-        late.push(clock.sleep(delayMs).then(() => http.open(url, copy, limits).catch(() => {})))
-        throw clientErrors.connection_lost({ url, reason: 'the request is delayed' })
-      }
-      return { ...http, open }
-    },
-  }
+  const delaying = withLateCopies(direct, clock, random, late)
   const connect = async (platform: typeof direct, timeout: number): Promise<Client> =>
     asDatabase(await connectWith(platform)('http://127.0.0.1', { transport: 'http', timeout, reconnect: 'always' }))
-
-  async function outcomeOf(call: Promise<unknown>): Promise<'acknowledged' | 'unknown' | 'refused'> {
-    try {
-      await call
-      answered++
-      return 'acknowledged'
-    } catch (error) {
-      if (!(error instanceof OrbitError)) throw error
-      return unknownCodes.test(error.code) ? 'unknown' : 'refused'
-    }
-  }
 
   async function runJob(job: number): Promise<void> {
     const db = await connect(delaying, 4 * second)
@@ -117,6 +123,7 @@ export async function lateCopiesRun(seed: number): Promise<RunResult> {
       [1, 2].map(async (turn) => {
         await clock.sleep(turn * random.below(5))
         const outcome = await outcomeOf(increments[key](db, key))
+        if (outcome === 'acknowledged') answered++
         if (outcome !== 'refused') count[outcome]++
       }),
     )

@@ -18,6 +18,7 @@ const options = {
   wide: { type: 'boolean' },
   'old-copies': { type: 'boolean' },
   'late-copies': { type: 'boolean' },
+  tenants: { type: 'boolean' },
   shards: { type: 'string' },
   workers: { type: 'boolean' },
   mixed: { type: 'boolean' },
@@ -50,7 +51,7 @@ export async function simulate(args: string[], print: Print): Promise<boolean> {
   if (values.break !== undefined) breakRule(values.break)
   // Faults raise many errors, whose stacks are a good part of the run time.
   if (!values.trace) Error.stackTraceLimit = 0
-  const kinds = ['transactions', 'sickness', 'redis', 'wide', 'snapshots', 'old-copies', 'late-copies'] as const
+  const kinds = ['transactions', 'sickness', 'redis', 'wide', 'snapshots', 'old-copies', 'late-copies', 'tenants'] as const
   const skipsDrills = kinds.some((kind) => values[kind])
   return (skipsDrills || (await runDrills(values.drills, print))) && runSeeds(values, print)
 }
@@ -79,6 +80,7 @@ async function runSeeds(values: Flags, print: Print): Promise<boolean> {
   const wide = values.wide ? await import('./wide-run.ts') : undefined
   const snapshots = values.snapshots ? await import('./snapshot-run.ts') : undefined
   const late = values['late-copies'] ? await import('./late-copies-run.ts') : undefined
+  const tenants = values.tenants ? await import('./tenants-run.ts') : undefined
   const first = firstSeed(values.first)
   const last = first + Number(values.seeds) - 1
   const layout = values.workers
@@ -92,7 +94,7 @@ async function runSeeds(values: Flags, print: Print): Promise<boolean> {
     const hasTransactions = values.transactions || (values.mixed && seed % 2 === 0)
     const registerRun = values['old-copies'] ? oldCopyRun : randomRun
     const run = values.sickness ? sicknessRun : hasTransactions ? transactionRun : registerRun
-    const ownRun = redis?.redisRun ?? wide?.wideRun ?? snapshots?.snapshotRun ?? late?.lateCopiesRun
+    const ownRun = redis?.redisRun ?? wide?.wideRun ?? snapshots?.snapshotRun ?? late?.lateCopiesRun ?? tenants?.tenantsRun
     const { trace, answered, failure } = await (ownRun ?? run)(seed, layout)
     if (values.trace) print(trace.join('\n'))
     if (failure !== undefined) {
