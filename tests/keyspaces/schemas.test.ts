@@ -165,6 +165,13 @@ for (const place of placeNames) {
       grid: [[a], []],
       sorted: [a, checked, c],
     })
+    await db.keyspace('posts', { schema }).merge('p', (post) => {
+      const edited = (items: z.infer<typeof item>[]) => items.map((one) => ({ ...one, text: one.text.replace('b', 'z').replace('a', 'y') }))
+      return post && { ...post, list: [added, ...edited(post.list)], sorted: edited(post.sorted) }
+    })
+    const { list, sorted } = Object(await other.keyspace('posts').get('p'))
+    assert.deepEqual(list, [checked, { ...b, text: 'z' }, { text: 'edited', likes: 3 }, { text: 'z' }])
+    assert.deepEqual(sorted, [c, { ...a, text: 'y' }, { text: 'z' }])
   })
 
   test(`${place}: a transformed object and a coercion give no defaults, and a discarded change is refused`, async (t) => {

@@ -135,7 +135,7 @@ for (const seed of seedsFor('client-lanes', { kept: [1], fresh: 0 })) {
     const countIn = (keyspace: number): number =>
       shards.stores.reduce((sum, { owner }) => sum + owner.count(keyspace), 0)
     const [receipts, lanes] = [countIn(288), countIn(294)]
-    assert.ok(receipts === 1 && lanes <= 2 * 8, `${receipts} receipts and ${lanes} lane records`)
+    assert.ok(receipts === 0 && lanes <= 2 * 8 + 1, `${receipts} receipts and ${lanes} lane records`)
   })
 }
 

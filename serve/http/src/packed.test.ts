@@ -43,7 +43,7 @@ function bodyOf(operations: readonly PackedOperation<Uint8Array | string>[]): Ui
 
 test('the golden requests get the golden replies, and make the golden messages and record of their track', async (t) => {
   const { post, owner, router } = await start(t)
-  const calls = t.mock.method(router, 'call').mock
+  const mocks = (['call', 'callAtOnce'] as const).map((name) => t.mock.method(router, name).mock)
   for (const exchange of golden.conversation) {
     const request = fromHex(exchange.request)
     assert.equal(toHex(bodyOf(readOperations(request))), exchange.request, exchange.what)
@@ -54,9 +54,19 @@ test('the golden requests get the golden replies, and make the golden messages a
     [golden.track],
   )
   for (const kind of ['writes', 'scans']) {
-    const { arguments: sent, result } = calls.calls.find((call) => Object(call.arguments[2]).kind === kind)!
+    const { arguments: sent, result } = mocks.flatMap(({ calls }) => calls).find((call) => Object(call.arguments[2]).kind === kind)!
     const path = new URL(`../../../fixtures/cluster-v8/${kind}.bin`, import.meta.url)
     assert.deepEqual(encode([sent[2], (await result)?.value]), readFileSync(path), kind)
+  }
+})
+
+test('the golden write across shards and the golden count get their replies', async (t) => {
+  const server = await serve(t, await openShards(t, 2))
+  const path = new URL('../../../fixtures/client-wire-v4/across-shards.json', import.meta.url)
+  for (const { what, path: route, request, reply } of JSON.parse(readFileSync(path, 'utf8')) as Exchange[]) {
+    assert.equal(toHex(bodyOf(readOperations(fromHex(request)))), request, what)
+    const response = await fetch(server.url + route, { method: 'POST', body: new Uint8Array(fromHex(request)) })
+    assert.equal(toHex(new Uint8Array(await response.arrayBuffer())), reply, what)
   }
 })
 

@@ -3,12 +3,13 @@
 import { isDate } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes/portable'
 import { structured } from '@orbitkv/codecs'
-import { portableClock } from '@orbitkv/runtime/portable'
 import type { Member } from './defaults.ts'
 
 const codec = /* @__PURE__ */ structured<unknown>()
-/** A default this close to the present counts as computed from the clock. It covers an expiry after a year. */
-const nearMs = 400 * 86_400_000
+/** A time from 2020 to 2099 may be computed from the clock. The years are fixed, so that no index changes as time passes. */
+const [firstMs, endMs] = [1_577_836_800_000, 4_102_444_800_000]
+/** It is a common default for "never", and would be a time in seconds. */
+const int32Max = 2 ** 31 - 1
 const texts = new WeakMap<Member, string | null>()
 
 /**
@@ -27,12 +28,12 @@ export function constantTextOf(make: () => unknown): string | null {
   }
 }
 
-/** Whether a value has a time near the present: a Date, a number of seconds or milliseconds, or a text of any of those. */
+/** Whether a value has such a time: a Date, a number of seconds or milliseconds, or a text of any of those. */
 function hasTime(value: unknown): boolean {
   if (typeof value === 'object' && value !== null && !isDate(value))
     return (Symbol.iterator in value ? [...Object(value)] : Object.values(value)).some(hasTime)
   const times = [Number(value), Number(value) * 1000, Date.parse(String(value))]
-  return times.some((time) => Math.abs(time - portableClock.now()) < nearMs)
+  return value !== int32Max && times.some((time) => time >= firstMs && time < endMs)
 }
 
 export function defaultTextOf(member: Member): string | null {

@@ -49,19 +49,19 @@ export function merged<Value>(
       return new Set(keep([...parts[0]], [...parts[1]], [...parts[2]], path) as unknown[])
     if (!parts.every(Array.isArray)) return allowed(after, checked, path)
     const [old, given, valid] = parts
-    const origins = originsOf(old, given)
+    const origins = originsOf(old, given, valid)
     const rotated = (): unknown => outputWith(path, [...given.slice(1), given[0]])
     if (
       given.length === valid.length &&
       (!seemsMoved(given, valid) || isSame([...valid.slice(1), valid[0]], rotated()))
     )
       return valid.map((item, at) => keep(origins[at], given[at], item, [...path, at]))
-    // The schema has sorted or filtered the items, so only their contents tell which are untouched.
+    // The schema has sorted or filtered the items, so only their contents tell which is which.
     allowed(after, checked, path)
-    const untouched = given.filter((item, at) => isSame(origins[at], item))
+    const free = new Set(given.keys())
     return valid.map((item) => {
-      const at = untouched.findIndex((one) => isRestored(item, one))
-      return at < 0 ? item : untouched.splice(at, 1)[0]
+      const at = [...free].find((from) => origins[from] !== undefined && isRestored(item, given[from]))
+      return free.delete(at!) ? keep(origins[at!], given[at!], item, [...path, at]) : item
     })
   }
 
@@ -101,13 +101,22 @@ function partAt(value: unknown, path: Path): unknown {
   return part
 }
 
-/** For each item, the equal one of `before`. An edited item has the one that was in its place, and a new item has none. */
-function originsOf(before: readonly unknown[], after: readonly unknown[]): unknown[] {
+/**
+ * For each item, the equal one of `before`. An edited item has one whose members it carries although the schema's output
+ * has no such members, or else the one that was in its place. A new item has none.
+ */
+function originsOf(before: readonly unknown[], after: readonly unknown[], valid: readonly unknown[]): unknown[] {
   const free = new Set(before.keys())
-  const equals = after.map((item) => {
-    for (const at of free) if (isSame(before[at], item) && free.delete(at)) return at
+  const take = (isOrigin: (old: unknown) => boolean): number | undefined => {
+    for (const at of free) if (isOrigin(before[at]) && free.delete(at)) return at
     return undefined
-  })
+  }
+  const carries = (item: unknown, old: unknown): boolean =>
+    isRecord(item) &&
+    Object.keys(item).some((name) => isSame(item[name], Object(old)[name]) && !valid.some((one) => name in Object(one)))
+  const equals = after
+    .map((item) => take((old) => isSame(old, item)))
+    .map((at, position) => at ?? take((old) => carries(after[position], old)))
   let place = -1
   return equals.map((at) => {
     if (at === undefined && !free.delete(place + 1)) return undefined

@@ -1,0 +1,99 @@
+/** What the calls that need several shards cost: the commits that writes share, and the values that a page fetches. */
+
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { openShards, serve } from '@orbitkv/http/suite'
+import type { Call } from '@orbitkv/routing'
+import { connect } from 'orbitkv/client'
+import { interceptRequests } from './places.ts'
+
+interface User {
+  readonly email: string
+  readonly bio?: string
+}
+
+async function start(t: TestContext, count: number) {
+  const shards = await openShards(t, count)
+  const db = await connect((await serve(t, shards)).url, { timeout: 60_000, attemptTimeout: 30_000 })
+  t.after(() => db.close())
+  const { router, host } = shards
+  const seen = { kinds: [] as string[], valueBytes: 0, before: async (_: Call): Promise<unknown> => undefined }
+  async function call(given: Call) {
+    seen.kinds.push(Object(given.request).kind)
+    await seen.before(given)
+    const reply = await host.call(given)
+    JSON.stringify(reply.value, (name, value) => {
+      if (name === 'value' && value instanceof Uint8Array) seen.valueBytes += value.length
+      return value
+    })
+    return reply
+  }
+  router.locator = { slots: router.slots, locate: () => ({ call }) }
+  const users = db.keyspace<User>('users', { indexes: { byEmail: { fields: ['email'], unique: true } } })
+  await users.index('byEmail').ready()
+  await users.put('first', { email: 'first' })
+  const countOf = (kind: string): number => seen.kinds.splice(0).filter((one) => one === kind).length
+  return { ...shards, db, users, seen, countOf }
+}
+
+/** More callers would resume in two halves. */
+const numbers = Array.from({ length: 12 }, (_, at) => at)
+
+test('the writes of one turn share a commit, and take effect once although their request is repeated', async (t) => {
+  const { db, users, countOf } = await start(t, 2)
+  const sums = db.keyspace<number>('sums')
+  await sums.put('first', 0)
+  interceptRequests(t, db, async (send) => (await send()) && send())
+  const add = (at: number) =>
+    db.transact(async (tx) => {
+      for (const tag of ['{a}', '{b}']) await sums.in(tx).increment(tag + at)
+    })
+  await Promise.all(numbers.map(add))
+  assert.equal(countOf('prepare'), 1)
+  assert.deepEqual(new Set(await sums.getMany(numbers.flatMap((at) => [`{a}${at}`, `{b}${at}`]))), new Set([1]))
+  await Promise.all(numbers.map((at) => users.put(`{a}${at}`, { email: `${at}` }, { ifAbsent: true })))
+  assert.equal(countOf('check'), 1)
+})
+
+test('a write that is refused leaves the others of its turn alone', async (t) => {
+  const { users } = await start(t, 2)
+  const both = (at: number, email: string, lease = 0) =>
+    users.batch().put(`{a}${at}`, { email }).put(`{b}${at}`, { email: `other${at}` }, lease ? { lease } : {}).commit()
+  const results = await Promise.allSettled([
+    both(0, 'twice'),
+    both(1, 'first'),
+    both(2, 'free'),
+    both(3, 'leased', 12_345),
+    both(4, 'twice'),
+    both(5, {} as never),
+  ])
+  assert.deepEqual(
+    results.map((result) => (result.status === 'rejected' ? result.reason.code : 'written')),
+    ['written', 'store.not_unique', 'written', 'store.no_such_lease', 'store.not_unique', 'store.index_failed'],
+  )
+  assert.deepEqual((await users.page()).entries.map(({ key }) => key), ['first', '{a}0', '{a}2', '{b}0', '{b}2'])
+})
+
+test('a page over several shards fetches only the values that it returns', async (t) => {
+  const { users, seen } = await start(t, 8)
+  const bio = 'x'.repeat(1000)
+  const emails = Array.from({ length: 200 }, (_, at) => `${1000 + at}`)
+  await Promise.all(emails.map((email) => users.put(email, { email, bio })))
+  for (const source of [users, users.index('byEmail')]) {
+    for (const pageCount of [1, 2]) {
+      seen.valueBytes = 0
+      const pages = await Promise.all(Array.from({ length: pageCount }, () => source.page({ limit: 10 })))
+      for (const { entries } of pages) assert.deepEqual(entries.map(({ value }) => value), emails.slice(0, 10).map((email) => ({ email, bio })))
+      // One more record shows that there is a next page.
+      assert.equal(Math.floor(seen.valueBytes / bio.length), 11 * pageCount)
+    }
+  }
+  let moving: Promise<unknown> | undefined
+  seen.before = async ({ request }) => {
+    if (Object(request).kind !== 'batch') return
+    moving ??= users.put('1001', { email: 'moved' })
+    await moving
+  }
+  const { entries } = await users.index('byEmail').page({ limit: 3 })
+  assert.deepEqual(entries.map(({ value }) => value.email), ['1000', '1002', '1003'])
+})
