@@ -73,7 +73,13 @@ function write<Put, Deleted>(
 }
 
 /** Holds back one request in `oneIn` for up to minutes, and tells the client that its connection was lost. */
-export function withLateCopies(direct: Platform, clock: Clock, random: Random, late: Promise<unknown>[], oneIn = 4): Platform {
+export function withLateCopies(
+  direct: Platform,
+  clock: Clock,
+  random: Random,
+  late: Promise<unknown>[],
+  oneIn = 4,
+): Platform {
   return {
     ...direct,
     http(options) {

@@ -51,7 +51,16 @@ export async function simulate(args: string[], print: Print): Promise<boolean> {
   if (values.break !== undefined) breakRule(values.break)
   // Faults raise many errors, whose stacks are a good part of the run time.
   if (!values.trace) Error.stackTraceLimit = 0
-  const kinds = ['transactions', 'sickness', 'redis', 'wide', 'snapshots', 'old-copies', 'late-copies', 'tenants'] as const
+  const kinds = [
+    'transactions',
+    'sickness',
+    'redis',
+    'wide',
+    'snapshots',
+    'old-copies',
+    'late-copies',
+    'tenants',
+  ] as const
   const skipsDrills = kinds.some((kind) => values[kind])
   return (skipsDrills || (await runDrills(values.drills, print))) && runSeeds(values, print)
 }
@@ -94,7 +103,8 @@ async function runSeeds(values: Flags, print: Print): Promise<boolean> {
     const hasTransactions = values.transactions || (values.mixed && seed % 2 === 0)
     const registerRun = values['old-copies'] ? oldCopyRun : randomRun
     const run = values.sickness ? sicknessRun : hasTransactions ? transactionRun : registerRun
-    const ownRun = redis?.redisRun ?? wide?.wideRun ?? snapshots?.snapshotRun ?? late?.lateCopiesRun ?? tenants?.tenantsRun
+    const ownRun =
+      redis?.redisRun ?? wide?.wideRun ?? snapshots?.snapshotRun ?? late?.lateCopiesRun ?? tenants?.tenantsRun
     const { trace, answered, failure } = await (ownRun ?? run)(seed, layout)
     if (values.trace) print(trace.join('\n'))
     if (failure !== undefined) {

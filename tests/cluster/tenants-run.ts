@@ -28,7 +28,8 @@ const faultMs = 1200
 
 function keyspacesOf(db: Client, partitioned: boolean) {
   const definition = { key: tuple<Key>(), partitioned }
-  const named = (indexes: object) => db.keyspace<{ name: string }, Key>(Object.keys(indexes)[0], { ...definition, indexes: indexes as never })
+  const named = (indexes: object) =>
+    db.keyspace<{ name: string }, Key>(Object.keys(indexes)[0], { ...definition, indexes: indexes as never })
   return {
     balances: db.keyspace<number, Key>('balances', definition),
     marks: db.keyspace<number, Key>('marks', definition),
@@ -97,8 +98,10 @@ export async function tenantsRun(seed: number): Promise<RunResult> {
     for (const [id, { keys, outcome, moved = [] }] of marked) {
       const [one, other] = await marks.getMany(keys)
       assert.equal(one, other, `write ${id} is whole`)
-      if (outcome !== 'unknown') assert.equal(one, outcome === 'refused' ? undefined : erased.has(id) ? 0 : id, `write ${id} was ${outcome}`)
-      if (one === id) for (const [at, key] of moved.entries()) expected.set(`${key}`, (expected.get(`${key}`) ?? 0) + 2 * at - 1)
+      if (outcome !== 'unknown')
+        assert.equal(one, outcome === 'refused' ? undefined : erased.has(id) ? 0 : id, `write ${id} was ${outcome}`)
+      if (one === id)
+        for (const [at, key] of moved.entries()) expected.set(`${key}`, (expected.get(`${key}`) ?? 0) + 2 * at - 1)
     }
     const stored = await collect(balances.range())
     const accounts = stored.filter(({ key }) => key[1] >= 0)
@@ -106,7 +109,8 @@ export async function tenantsRun(seed: number): Promise<RunResult> {
     const left = stored.filter(({ key }) => key[1] < 0).map(({ key }) => (-1 - key[1]) >> 1)
     assert.equal(new Set(left).size, left.length, 'one of each pair stays on duty')
     for (const { index, key, outcome } of inserted)
-      if (outcome !== 'unknown') assert.equal(await unique[index].has(key), outcome === 'acknowledged', `${index} ${key}`)
+      if (outcome !== 'unknown')
+        assert.equal(await unique[index].has(key), outcome === 'acknowledged', `${index} ${key}`)
     for (const [index, keyspace] of Object.entries(unique)) {
       const records = await collect(keyspace.range())
       const values = records.map(({ key, value }) => (partitioned && index === 'local' ? key[0] : '') + value.name)
@@ -119,7 +123,8 @@ export async function tenantsRun(seed: number): Promise<RunResult> {
   async function scenario(): Promise<undefined> {
     await cluster.untilHealthy()
     const reader = await connect(direct, 2 * minute)
-    for (const [index, keyspace] of Object.entries(keyspacesOf(reader, partitioned).unique)) await keyspace.index(index).ready()
+    for (const [index, keyspace] of Object.entries(keyspacesOf(reader, partitioned).unique))
+      await keyspace.index(index).ready()
     const delaying = withLateCopies(direct, cluster.clock, random, late, 8)
     const clients = await Promise.all([delaying, direct].map((platform) => connect(platform, 4 * second)))
     const faults = seed % 4 === 0 ? [] : [injectFaults(cluster, faultMs, refusingFaults), splitAtRandom(cluster)]

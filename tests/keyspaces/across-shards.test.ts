@@ -58,7 +58,11 @@ test('the writes of one turn share a commit, and take effect once although their
 test('a write that is refused leaves the others of its turn alone', async (t) => {
   const { users } = await start(t, 2)
   const both = (at: number, email: string, lease = 0) =>
-    users.batch().put(`{a}${at}`, { email }).put(`{b}${at}`, { email: `other${at}` }, lease ? { lease } : {}).commit()
+    users
+      .batch()
+      .put(`{a}${at}`, { email })
+      .put(`{b}${at}`, { email: `other${at}` }, lease ? { lease } : {})
+      .commit()
   const results = await Promise.allSettled([
     both(0, 'twice'),
     both(1, 'first'),
@@ -71,7 +75,10 @@ test('a write that is refused leaves the others of its turn alone', async (t) =>
     results.map((result) => (result.status === 'rejected' ? result.reason.code : 'written')),
     ['written', 'store.not_unique', 'written', 'store.no_such_lease', 'store.not_unique', 'store.index_failed'],
   )
-  assert.deepEqual((await users.page()).entries.map(({ key }) => key), ['first', '{a}0', '{a}2', '{b}0', '{b}2'])
+  assert.deepEqual(
+    (await users.page()).entries.map(({ key }) => key),
+    ['first', '{a}0', '{a}2', '{b}0', '{b}2'],
+  )
 })
 
 test('a page over several shards fetches only the values that it returns', async (t) => {
@@ -83,7 +90,11 @@ test('a page over several shards fetches only the values that it returns', async
     for (const pageCount of [1, 2]) {
       seen.valueBytes = 0
       const pages = await Promise.all(Array.from({ length: pageCount }, () => source.page({ limit: 10 })))
-      for (const { entries } of pages) assert.deepEqual(entries.map(({ value }) => value), emails.slice(0, 10).map((email) => ({ email, bio })))
+      for (const { entries } of pages)
+        assert.deepEqual(
+          entries.map(({ value }) => value),
+          emails.slice(0, 10).map((email) => ({ email, bio })),
+        )
       // One more record shows that there is a next page.
       assert.equal(Math.floor(seen.valueBytes / bio.length), 11 * pageCount)
     }
@@ -95,5 +106,8 @@ test('a page over several shards fetches only the values that it returns', async
     await moving
   }
   const { entries } = await users.index('byEmail').page({ limit: 3 })
-  assert.deepEqual(entries.map(({ value }) => value.email), ['1000', '1002', '1003'])
+  assert.deepEqual(
+    entries.map(({ value }) => value.email),
+    ['1000', '1002', '1003'],
+  )
 })

@@ -166,7 +166,8 @@ for (const place of placeNames) {
       sorted: [a, checked, c],
     })
     await db.keyspace('posts', { schema }).merge('p', (post) => {
-      const edited = (items: z.infer<typeof item>[]) => items.map((one) => ({ ...one, text: one.text.replace('b', 'z').replace('a', 'y') }))
+      const edited = (items: z.infer<typeof item>[]) =>
+        items.map((one) => ({ ...one, text: one.text.replace('b', 'z').replace('a', 'y') }))
       return post && { ...post, list: [added, ...edited(post.list)], sorted: edited(post.sorted) }
     })
     const { list, sorted } = Object(await other.keyspace('posts').get('p'))

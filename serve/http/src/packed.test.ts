@@ -54,7 +54,9 @@ test('the golden requests get the golden replies, and make the golden messages a
     [golden.track],
   )
   for (const kind of ['writes', 'scans']) {
-    const { arguments: sent, result } = mocks.flatMap(({ calls }) => calls).find((call) => Object(call.arguments[2]).kind === kind)!
+    const { arguments: sent, result } = mocks
+      .flatMap(({ calls }) => calls)
+      .find((call) => Object(call.arguments[2]).kind === kind)!
     const path = new URL(`../../../fixtures/cluster-v8/${kind}.bin`, import.meta.url)
     assert.deepEqual(encode([sent[2], (await result)?.value]), readFileSync(path), kind)
   }

@@ -181,7 +181,15 @@ function admitMember({ clusterVersion }: Router, caller: Caller, operation: Inde
     if (maySpan && clusterVersion < needed)
       throw kvErrors.needs_upgrade({ what: 'a packed write across shards', needed, found: clusterVersion })
     const { conditions, mutations, intent } = withClaims(admitWrite(caller, unpackWrite(write)))
-    return { op: 'write', index, conditions, mutations, intent, follows: write.intent === 'next merge', ...(maySpan && { maySpan }) }
+    return {
+      op: 'write',
+      index,
+      conditions,
+      mutations,
+      intent,
+      follows: write.intent === 'next merge',
+      ...(maySpan && { maySpan }),
+    }
   }
   if (op !== 'increment') return admitKeyWrite(caller, operation)
   const [, codec, step] = (value!.length < 64 && incrementPattern.exec(String.fromCharCode(...value!))) || []
