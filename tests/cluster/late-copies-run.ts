@@ -10,12 +10,11 @@ import assert from 'node:assert/strict'
 import { minute, OrbitError, Random, second } from '@orbitkv/base'
 import { clientErrors } from '@orbitkv/client'
 import { connectWith } from '@orbitkv/client/connect'
-import { collect } from '@orbitkv/http/suite'
 import { kvService } from '@orbitkv/kv'
 import type { Clock } from '@orbitkv/runtime'
 import { injectFaults, type RunResult, SimulatedCluster, splitAtRandom } from '@orbitkv/simulation'
 import { transactionService } from '@orbitkv/transactions'
-import { asDatabase, createClient, u64, utf8 } from 'orbitkv/client'
+import { asDatabase, u64, utf8 } from 'orbitkv/client'
 import { platformOf } from './simulated-client.ts'
 
 const jobCount = 6
@@ -24,9 +23,6 @@ const lateMsMax = 3 * minute
 const unknownCodes = /^(client\.(timeout|connection_lost)|routing\.(timeout|outcome_unknown)|replication\.|store\.lead)/
 /** A full disk would refuse most writes. */
 export const refusingFaults = /^full disk/
-
-// The simulated clock would not wait for the client to load its second part. The aborted call sends nothing.
-await collect(createClient('http://127.0.0.1:1').history('', { signal: AbortSignal.abort() })).catch(() => {})
 
 type Client = ReturnType<typeof asDatabase>
 type Platform = ReturnType<typeof platformOf>

@@ -4,21 +4,18 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { connectWith } from '@orbitkv/client/connect'
-import { collect, openShards } from '@orbitkv/http/suite'
+import { openShards } from '@orbitkv/http/suite'
 import { kvService } from '@orbitkv/kv'
 import { injectFaults, SimulatedCluster, splitAtRandom } from '@orbitkv/simulation'
 import { transactionService } from '@orbitkv/transactions'
 import * as library from 'orbitkv'
-import { asDatabase, createClient } from 'orbitkv/client'
+import { asDatabase } from 'orbitkv/client'
 import { runOverlapping } from '../keyspaces/overlapping.ts'
 import { platformOf } from './simulated-client.ts'
 
 const faultMs = 2500
 /** A full disk rightly refuses calls that the embedded store accepts. */
 const refusingFaults = /^full disk/
-
-// The simulated clock would not wait for the client to load its second part. The aborted call sends nothing.
-await collect(createClient('http://127.0.0.1:1').history('', { signal: AbortSignal.abort() })).catch(() => {})
 
 // It needs its own process, since it gives the client the simulated clock.
 for (const seed of seedsFor('overlapping calls in a cluster', { kept: [], fresh: 2 })) {

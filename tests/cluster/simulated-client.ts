@@ -5,13 +5,18 @@ import { AccessRegistry, Catalogue } from '@orbitkv/access'
 import { clientErrors } from '@orbitkv/client'
 import type { connectWith } from '@orbitkv/client/connect'
 import { addStandardRoutes, Caller, Dispatcher, HttpApi } from '@orbitkv/http'
+import { collect } from '@orbitkv/http/suite'
 import type { Router } from '@orbitkv/routing'
 import { portableClock } from '@orbitkv/runtime/portable'
 import type { SimulatedCluster } from '@orbitkv/simulation'
+import { createClient } from 'orbitkv/client'
 
 type Platform = Parameters<typeof connectWith>[0]
 
 const commands = ['get', 'set', 'del', 'orbit.range', 'orbit.at']
+
+// The simulated clock would not wait for the client to load its second part. The aborted call sends nothing.
+await collect(createClient('http://127.0.0.1:1').history('', { signal: AbortSignal.abort() })).catch(() => {})
 
 /** Hands each request to the routes of a random machine, and loses some replies. */
 export function platformOf({ clock, random, machines }: SimulatedCluster): Platform {

@@ -83,7 +83,10 @@ export function ownsKey(shard: Shard, bytes: Uint8Array, start = 0, end: number 
 /** Cuts a page without values where it would end if it had them. */
 export function withinReply(page: Page): Page {
   let bytes = 0
-  const last = page.entries.findIndex(({ key, size }) => (bytes += key.length + size) >= replyBytesMax)
+  const last = page.entries.findIndex(({ key, size }) => {
+    bytes += key.length + size
+    return bytes >= replyBytesMax
+  })
   return last < 0 || last === page.entries.length - 1
     ? page
     : { entries: page.entries.slice(0, last + 1), hasMore: true }

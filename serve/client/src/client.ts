@@ -155,7 +155,7 @@ export class RemoteClient extends RemoteWriter implements Client {
     if (typeof at === 'string') return new RemoteSnapshot(this.remote, at)
     if (at !== undefined && !(at instanceof Date))
       throw clientErrors.bad_argument({ name: 'at', expected: 'a Date or the token of a snapshot' })
-    const snapshot = await RemoteSnapshot.take(this.remote, { time: at?.getTime() }, options)
+    const snapshot = await (await loadQueries()).takeSnapshot(this.remote, { time: at?.getTime() }, options)
     if (snapshot.isWhole === false) throw argumentErrors.snapshot_not_whole()
     return snapshot
   }

@@ -10,7 +10,6 @@
 import { encodeTextInto, utf8BytesPerCharMax } from '@orbitkv/bytes/portable'
 import { slotOf } from '@orbitkv/routing/slots'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
-import type { PackedScan } from '@orbitkv/wire'
 import { toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import { Link, type LinkOptions } from './link.ts'
@@ -30,7 +29,6 @@ export interface ClusterReply {
 /** Until the first reply of `/v1/cluster`, each slot may be on a shard of its own. */
 const undiscovered: ClusterReply = { nodes: [] }
 const scratch = new Uint8Array(1024)
-const openingBrace = 0x7b
 
 export function slotOfKey(key: Bytes): number {
   if (typeof key === 'string' && key.length * utf8BytesPerCharMax <= scratch.length) {
@@ -38,17 +36,6 @@ export function slotOfKey(key: Bytes): number {
   }
   const bytes = toBytes(key, 'key')
   return slotOf(bytes, 0, bytes.length)
-}
-
-/** The slot of a range that lies in one partition. The server decides that for itself, so a wrong guess only costs time. */
-export function slotOfRange({
-  gt,
-  gte = gt,
-  lte,
-  lt = lte,
-}: Pick<PackedScan<Bytes>, 'gt' | 'gte' | 'lt' | 'lte'>): number | undefined {
-  const slot = gte?.[0] === openingBrace && lt !== undefined ? slotOfKey(gte) : undefined
-  return slot !== undefined && slot === slotOfKey(lt!) ? slot : undefined
 }
 
 export class Nodes {

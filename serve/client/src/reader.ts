@@ -11,28 +11,9 @@ import type { Declaration } from './declaration.ts'
 import { checkBytes, checkInteger, checkNames, type NamedKeyspace, toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { KeyTurns } from './key-turns.ts'
-import { batchWeightMax, scanEntriesMax, searchesMax } from './limits.ts'
-import { slotOfRange } from './nodes.ts'
+import { batchWeightMax, scanEntriesMax } from './limits.ts'
 import type { Transport } from './transport.ts'
-import type {
-  ApiCall,
-  Bytes,
-  CallOptions,
-  Entry,
-  Page,
-  Query,
-  RangeOptions,
-  ReadBytes,
-  Reader,
-  ReadOptions,
-  Snapshot,
-} from './types.ts'
-
-interface SnapshotReply {
-  readonly snapshot: string
-  readonly whole?: boolean
-  readonly retry?: boolean
-}
+import type { Bytes, Entry, Page, RangeOptions, ReadBytes, Reader, ReadOptions, Snapshot } from './types.ts'
 
 /** The keyspace and snapshot that a reader reads. Undefined means the raw keys and the latest state. */
 export interface Scope {
@@ -147,18 +128,6 @@ export class RemoteSnapshot extends RemoteReader implements Snapshot {
   declare readonly isWhole: boolean | undefined
   #isClosed = false
 
-  static async take(remote: Remote, query: Query, options: CallOptions): Promise<RemoteSnapshot> {
-    // The server searches for a whole snapshot, so it must know how long a request may take.
-    const timeout = remote.transport.readQuery({ timeout: options.timeout }).timeout as number
-    const call: ApiCall = { method: 'GET', path: '/v1/snapshot', query: { ...query, timeout }, key: query.key as Bytes }
-    let reply = await remote.transport.call<SnapshotReply>(call, options)
-    let searches = Math.min(searchesMax, remote.transport.timeoutOf(options) / timeout)
-    while (reply.retry && --searches >= 1)
-      reply = await remote.transport.call<SnapshotReply>(call, { ...options, timeout }).catch(() => reply)
-    options.signal?.throwIfAborted()
-    return new RemoteSnapshot(remote, reply.snapshot, reply.whole)
-  }
-
   constructor(remote: Remote, token: string, isWhole?: boolean) {
     super(remote, { snapshot: token }, () => {
       if (this.#isClosed) throw clientErrors.closed({ what: 'snapshot' })
@@ -190,7 +159,7 @@ export function readPage<Result>(
   checkInteger('limit', limit, 1, scanEntriesMax)
   if (cursor !== undefined && (typeof cursor !== 'string' || cursor === ''))
     throw clientErrors.bad_argument({ name: 'cursor', expected: 'that of the previous page' })
-  const slot = transport.nodes.hasShards ? slotOfRange(options) : 0
+  const slot = transport.nodes.hasShards ? transport.loadQueries.loaded?.slotOfRange(scan) : 0
   // Scans without a slot that share a request go to every shard, which a range of one hash tag need not depend on.
   const isShared = !takesSnapshot && cursor === undefined && (index ?? slot) !== undefined
   const weight = isShared ? (limit * batchWeightMax) / sharedScanEntriesMax : Infinity

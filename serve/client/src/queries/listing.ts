@@ -7,10 +7,10 @@ import { writeAtomically } from '../atomic-write.ts'
 import { deleteOperation, toBytes } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
 import { fixedScansMax } from '../limits.ts'
-import { slotOfRange } from '../nodes.ts'
 import { RemoteReader } from '../reader.ts'
 import type { RangeOptions, ReadOptions } from '../types.ts'
 import { RemoteWriter } from '../writer.ts'
+import { slotOfRange } from './ranges.ts'
 
 export const readOptionNames: readonly string[] = ['timeout', 'signal', 'consistency', 'session']
 

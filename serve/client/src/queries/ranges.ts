@@ -1,9 +1,12 @@
 /** Reads a range of any length, page by page. */
 
+import { slotOf } from '@orbitkv/routing/slots'
+import { partitionBytesOf } from '@orbitkv/store/typed-queries'
+import type { PackedScan } from '@orbitkv/wire'
 import { checkInteger } from '../encoding.ts'
 import { pageEntriesMax } from '../limits.ts'
 import type { RemoteReader } from '../reader.ts'
-import type { Entry, Page, RangeOptions, ReadBytes } from '../types.ts'
+import type { Bytes, Entry, Page, RangeOptions, ReadBytes } from '../types.ts'
 
 type IsEnough = (page: Page<ReadBytes>) => boolean
 
@@ -46,6 +49,15 @@ export async function pageOfRange(
   const first = isEnough && (await reader.page(options))
   if (first && (first.cursor === undefined || isEnough(first))) return first
   return reader.page({ ...options, cursor: cursor === undefined ? 'fixed' : `${cursor}~fixed` })
+}
+
+/** The slot of a range whose bounds start with the same partition. */
+export function slotOfRange({ gt, gte = gt, lte, lt = lte }: Partial<PackedScan<Bytes>>): number | undefined {
+  if (typeof gte !== 'object') return undefined
+  const bytes = partitionBytesOf(gte)
+  for (let at = 0; at < bytes; at++) if (gte[at] !== lt?.[at]) return undefined
+  // Empty braces are no hash tag.
+  return bytes > 2 ? slotOf(gte, 0, bytes) : undefined
 }
 
 /** Whether a cursor names the revisions of its range. */

@@ -2,25 +2,16 @@
 
 import { assert, hasCode, Mutex } from '@orbitkv/base'
 import { slotCount, slotOf } from '@orbitkv/routing/slots'
-import { partitionBytesOf } from '@orbitkv/store/typed-queries'
-import type { PackedEntry, PackedSnapshotRead } from '@orbitkv/wire'
+import type { PackedEntry, PackedScan, PackedSnapshotRead } from '@orbitkv/wire'
 import type { NamedKeyspace } from '../encoding.ts'
 import { optionalSnapshotMs } from '../limits.ts'
-import { type Remote, RemoteSnapshot } from '../reader.ts'
+import type { Remote } from '../reader.ts'
 import type { CallOptions, Query, ReadOptions } from '../types.ts'
+import { slotOfRange } from './ranges.ts'
+import { takeSnapshot } from './snapshots.ts'
 
 /** A read that takes a snapshot. */
 type FirstRead<Result> = () => Promise<PackedSnapshotRead<Result>>
-
-type Interval = { readonly gte: Uint8Array; readonly lt?: Uint8Array | undefined }
-
-/** The slot of a range whose bounds start with the same partition. */
-function slotOfPartition({ gte, lt }: Interval): number | undefined {
-  const bytes = partitionBytesOf(gte)
-  // Empty braces are no hash tag.
-  const isShared = bytes > 2 && gte.subarray(0, bytes).every((byte, at) => byte === lt?.[at])
-  return isShared ? slotOf(gte, 0, bytes) : undefined
-}
 
 export class ShardSnapshots {
   readonly #remote: Remote
@@ -75,8 +66,8 @@ export class ShardSnapshots {
   }
 
   /** Takes any snapshots that a range still needs. Resolves to the result of `read`, if that has taken them. */
-  async ofRange<Result>(bounds: Interval, read: FirstRead<Result>): Promise<Result | undefined> {
-    const slot = slotOfPartition(bounds)
+  async ofRange<Result>(bounds: Pick<PackedScan, 'gte' | 'lt'>, read: FirstRead<Result>): Promise<Result | undefined> {
+    const slot = slotOfRange(bounds)
     if (slot === undefined) this.#hasReadRange = true
     else this.#slotsRead.add(slot)
     return (await this.#extend(slot, bounds, read))?.result
@@ -118,7 +109,7 @@ export class ShardSnapshots {
   }
 
   async #take(bounds: Query, options: CallOptions = this.#options): Promise<void> {
-    const { token, isWhole } = await RemoteSnapshot.take(this.#remote, bounds, options)
+    const { token, isWhole } = await takeSnapshot(this.#remote, bounds, options)
     this.#add(token, isWhole === true)
   }
 
