@@ -62,8 +62,6 @@ export async function orbitkvShop(checkout: string, place: Place, count: number,
         const { entries } = await users.index('byCity').page({ prefix: customers.anyCity(), limit: pageEntries })
         assert.equal(entries.length, pageEntries)
       },
-      count: async () => assert.equal(await users.index('byCity').count({ gte: 'city' }), count),
-      overwrite: () => users.put(...customers.movedUser()),
       insert: () => users.put(...customers.newUser()),
       merge: () => users.merge(customers.anyId(), (user) => ({ ...user!, visits: user!.visits + 1 })),
       increment: () => counters.increment(customers.anyId()),

@@ -4,8 +4,6 @@ export const callNames = [
   'get',
   'look-up',
   'page',
-  'count',
-  'overwrite',
   'insert',
   'merge',
   'increment',
@@ -33,7 +31,6 @@ export interface User {
   readonly visits: number
   readonly joined: Date
   readonly bio: string
-  readonly orders?: readonly { readonly item: string; readonly price: { readonly cents: number } }[]
 }
 
 export const openingBalance = 1_000_000
@@ -55,27 +52,11 @@ export class Customers {
     return `u${String(number).padStart(8, '0')}`
   }
 
-  /** Most have about 250 bytes. One in ten has about 2 KB, with accents and nested objects. */
+  /** About 250 bytes. */
   userOf(number: number): User {
     const city = `city${number % Math.floor(this.count / usersPerCity)}`
     const joined = new Date(1.7e12 + number)
-    const user = {
-      email: this.#emailOf(number),
-      city,
-      name: `Customer ${number}`,
-      visits: 0,
-      joined,
-      bio: 'x'.repeat(127),
-    }
-    if (Math.imul(number, 0x9e3779b1) >>> 0 > 2 ** 32 / 10) return user
-    const orders = Array.from({ length: 20 }, (_, at) => ({ item: `Thé n° ${at}`, price: { cents: number + at } }))
-    return { ...user, bio: 'Née à Besançon, vit à Zürich. '.repeat(30), orders }
-  }
-
-  /** An existing user, with another city and the same email address. */
-  movedUser(): [id: string, user: User] {
-    const number = below(this.count)
-    return [this.idOf(number), { ...this.userOf(number), city: this.anyCity() }]
+    return { email: this.#emailOf(number), city, name: `Customer ${number}`, visits: 0, joined, bio: 'x'.repeat(127) }
   }
 
   anyId(): string {

@@ -10,8 +10,6 @@ const labels: Readonly<Record<CallName, string>> = {
   get: 'Get a record',
   'look-up': 'Look up a unique value',
   page: 'Read a page of 20 from an index',
-  count: 'Count all entries of an index',
-  overwrite: 'Overwrite a record',
   insert: 'Insert with two indexes',
   merge: 'Read and change a record',
   increment: 'Increment a counter',
