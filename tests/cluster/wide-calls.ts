@@ -5,6 +5,7 @@
 
 import assert from 'node:assert/strict'
 import { KiB } from '@orbitkv/base'
+import { partitionedTuple, tuple, tuplesEnd } from '@orbitkv/codecs'
 import { openLogEngine } from '@orbitkv/engine-log'
 import { type Condition, KvSession, kvService, type Mutation, parsePosition } from '@orbitkv/kv'
 import type { Connection, Network } from '@orbitkv/runtime'
@@ -27,6 +28,11 @@ export interface Cost {
 
 export const keyspace = { name: 'users', keyCodec: 'utf8' }
 export const index = { name: 'byEmail', version: 1, unique: true }
+const applicationKeyspaces = [
+  { name: 'scattered', keyCodec: 'tuple' },
+  { name: 'partitioned', keyCodec: partitionedTuple.name },
+]
+const byEmail = { name: 'byEmail#1', version: 1 }
 const slowSyncMs = 11
 const repeats = 3
 
@@ -43,6 +49,7 @@ export class WideCalls {
   #redis!: RedisClient
   #messages = 0
   #sockets = 0
+  #userCount = 0
 
   /** The calls by name. Those with different tags use different keys and values. */
   readonly calls: Readonly<Record<string, (tag: string) => Promise<unknown>>> = {
@@ -70,6 +77,40 @@ export class WideCalls {
     },
     'index look-up': (tag) =>
       this.kv((session) => session.scan({ ...page, keyspace, index, range: entriesWith(Buffer.from(tag)) })),
+  }
+
+  /** The calls of an application whose keys are in the partition of one tenant, or else are scattered. */
+  applicationCalls(isPartitioned: boolean): Record<string, (tag: string) => Promise<unknown>> {
+    const users = applicationKeyspaces[Number(isPartitioned)]
+    const encode = (...elements: string[]): Uint8Array =>
+      (isPartitioned ? partitionedTuple : tuple()).encode(['acme', ...elements]) as Uint8Array
+    const userOf = (id: string): Mutation => ({
+      op: 'put',
+      keyspace: users,
+      key: encode(id),
+      value: Buffer.from(JSON.stringify({ email: id })),
+    })
+    const eventOf = (id: string): Mutation => ({
+      ...userOf(id),
+      keyspace: { ...users, name: `events of ${users.name}` },
+    })
+    const read = (limit: number, ...prefix: string[]): Promise<unknown> => {
+      const range = { gte: encode(...prefix), lt: tuplesEnd(encode(...prefix)) }
+      return this.kv((session) => session.scan({ ...page, limit, keyspace: users, index: byEmail, range }))
+    }
+    return {
+      insert: () => this.write([userOf(`user${this.#userCount++}`)]),
+      'look-up': () => read(1, 'user0'),
+      page: () => read(20),
+      transfer: (tag) => {
+        const puts = keysOf(tag, 2).map(eventOf)
+        return this.write(
+          puts,
+          puts.map(({ key, keyspace }) => ({ key, keyspace, revisionNotIn: [1] })),
+        )
+      },
+      batch: (tag) => this.write(keysOf(tag, 10).map(eventOf)),
+    }
   }
 
   constructor(shards: number, { compatible = false } = {}) {
@@ -108,11 +149,18 @@ export class WideCalls {
     })
   }
 
+  /** Creates the unique index of the application's keyspaces. */
+  async declareApplication(): Promise<void> {
+    const indexes = [{ ...byEmail, label: 'byEmail', fields: ['email'], unique: true, source: 0 }]
+    for (const keyspace of applicationKeyspaces)
+      await this.kv((session) => session.keyspace({ kind: 'keyspace', keyspace, action: 'declare', indexes }))
+  }
+
   /** The mean time of a few calls. Messages are the least of them, since heartbeats fall into some. */
-  async costOf(name: string): Promise<Cost> {
+  async costOf(name: string, call = this.calls[name]): Promise<Cost> {
     const sockets = this.#sockets
-    const fast = await this.#repeat(name, 1)
-    const slow = await this.#repeat(name, slowSyncMs)
+    const fast = await this.#repeat(name, call, 1)
+    const slow = await this.#repeat(name, call, slowSyncMs)
     const addedMs = slow.map(({ ms }, i) => ms - fast[i].ms).sort((a, b) => a - b)[repeats >> 1]
     return {
       ms: Number((fast.reduce((sum, { ms }) => sum + ms, 0) / repeats).toFixed(1)),
@@ -152,18 +200,22 @@ export class WideCalls {
     assert.equal(failedCondition, -1)
   }
 
-  async #repeat(name: string, syncMs: number): Promise<Omit<Cost, 'syncs' | 'sockets'>[]> {
+  async #repeat(
+    name: string,
+    call: (tag: string) => Promise<unknown>,
+    syncMs: number,
+  ): Promise<Omit<Cost, 'syncs' | 'sockets'>[]> {
     const { clock, machines } = this.cluster
     for (const machine of machines) machine.syncDelayMs = syncMs
     const costs = []
     for (let count = 0; count < repeats; count++) {
       const tag = name === 'unique put' ? `${name}-${syncMs}-${count}` : `${name}-${count}`
       // The first MGET of these keys opens its lanes.
-      if (name.startsWith('M') && syncMs === 1) await this.calls[name](tag)
+      if (name.startsWith('M') && syncMs === 1) await call(tag)
       // The coordinator deletes its decision on its next tick.
       await clock.sleep(130)
       const [startedMs, messages, before] = [clock.monotonic(), this.#messages, this.#revisions()]
-      await this.calls[name](tag)
+      await call(tag)
       const logged = [...this.#revisions()].filter(([shard, revision]) => revision > before.get(shard)!).length
       costs.push({ ms: clock.monotonic() - startedMs, logged, messages: this.#messages - messages })
     }

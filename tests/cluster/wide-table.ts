@@ -18,6 +18,13 @@ for (const shards of positionals.length > 0 ? positionals.map(Number) : [3, 30, 
     console.log(`\n| ${shards} shards | ms | syncs | logged | messages | sockets |\n|---|--:|--:|--:|--:|--:|`)
     for (const name of Object.keys(wide.calls))
       console.log(`| ${[name, ...Object.values(await wide.costOf(name))].join(' | ')} |`)
+    await wide.declareApplication()
+    for (const isPartitioned of [false, true]) {
+      for (const [name, call] of Object.entries(wide.applicationCalls(isPartitioned))) {
+        const cost = Object.values(await wide.costOf(name, call))
+        console.log(`| ${[isPartitioned ? `${name} in a partition` : name, ...cost].join(' | ')} |`)
+      }
+    }
     const conflicts: Record<string, (caller: number) => string[]> = {
       'one hot key, first': (caller) => ['hot', ...keysOf(`own${caller}`, 2)],
       'one hot key, last': (caller) => [...keysOf(`own${caller}`, 2), 'hot'],
