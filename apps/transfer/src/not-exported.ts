@@ -4,7 +4,6 @@ import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { hasCode } from '@orbitkv/base'
 import { counted } from '@orbitkv/base/text'
-import { otherDataOf } from '@orbitkv/kv'
 import { manifestName } from '@orbitkv/log/layout'
 import { FolderTarget } from './targets/folder.ts'
 import { ShardedTarget } from './targets/sharded.ts'
@@ -23,6 +22,7 @@ export async function notExported(
   client: Api | undefined,
 ): Promise<{ omissions: string[]; reachesKeyspaces: boolean }> {
   if (plain instanceof FolderTarget || plain instanceof ShardedTarget) {
+    const { otherDataOf } = await import('@orbitkv/kv')
     const parts = (await plain.all()).flatMap(({ store }) => otherDataOf(store.owner))
     for (const name of readdirSync(plain.label))
       if (!name.startsWith('shard-') && existsSync(join(plain.label, name, manifestName)))

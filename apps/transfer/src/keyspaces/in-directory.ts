@@ -1,6 +1,5 @@
 /** The keyspaces of a data directory that is open in this process. */
 
-import { listKeyspaces, mergeKeyspaces } from '@orbitkv/kv'
 import { keyspacesOf, type Store } from '@orbitkv/store'
 import type { FolderTarget } from '../targets/folder.ts'
 import type { ShardedTarget } from '../targets/sharded.ts'
@@ -16,6 +15,8 @@ export class DirectoryKeyspaces implements Keyspaces {
   }
 
   async list(name?: string): Promise<KeyspaceDefinition[]> {
+    // An import of plain keys starts sooner without this package.
+    const { listKeyspaces, mergeKeyspaces } = await import('@orbitkv/kv')
     return mergeKeyspaces((await this.#stores()).map(({ owner }) => listKeyspaces(owner, name))).map(definitionOf)
   }
 
