@@ -32,6 +32,7 @@ import { changesIndexes, runKeyspaceRequest } from './indexes/build.ts'
 import { indexesOf } from './indexes/entries.ts'
 import { checkFieldClaims, fieldClaimsOf, hasGlobalUniqueFields, isAdded } from './indexes/field-claims.ts'
 import { checkWritable } from './indexes/updates.ts'
+import { isWrite } from './is-write.ts'
 import { accessKeyOf } from './keyspaces.ts'
 import { LaneRecord } from './lane-record.ts'
 import { lockedKeysOfRequest } from './locked-keys.ts'
@@ -144,6 +145,8 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   orderOf(request: KvRequest): string | undefined {
     return request.kind === 'writes' ? request.lane?.key.slice(0, request.lane.key.lastIndexOf('.')) : undefined
   }
+
+  readonly isWrite = isWrite
 
   isRead(request: KvRequest): boolean {
     if (request.kind === 'batch') return request.requests.every(({ kind }) => kind === 'get')

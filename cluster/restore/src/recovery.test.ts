@@ -188,8 +188,7 @@ drill('a forced recovery records its history, and ends a watch that waits in the
     const conditions = [{ range: { gte: Buffer.from('k') }, count: 1, revisionMax }]
     const write = { kind: 'write', conditions, mutations: [] } as const
     assert.equal(
-      (await survivor.request((router) => new KvSession(router, { acknowledgement: 'one' }).write(write)))
-        .failedCondition,
+      (await survivor.request((router) => new KvSession(router).write(write))).failedCondition,
       failedCondition,
     )
   }
