@@ -32,14 +32,15 @@ describe('two workers', () => {
     assert.doesNotMatch(server.run.stderr, /File descriptor/)
   })
 
-  test("each worker's port has its own run ID, and the shared port always has the first", async () => {
+  test("each worker's port has its own run ID, and the shared port always has a third", async () => {
     const runIdAt = async (port: number): Promise<string | undefined> => {
       const redis = new Redis({ host: '127.0.0.1', port })
       return /run_id:(\w{40})\r/.exec(await redis.info('server').finally(() => redis.disconnect()))?.[1]
     }
     const own = await Promise.all(workerPorts(server).map(runIdAt))
     assert.equal(new Set(own).size, 2)
-    assert.deepEqual(await Promise.all(Array(8).fill(server.port).map(runIdAt)), Array(8).fill(own[0]))
+    const shared = new Set(await Promise.all(Array(8).fill(server.port).map(runIdAt)))
+    assert.deepEqual([shared.size, new Set([...own, ...shared]).size], [1, 3])
   })
 
   test('a cluster-aware client talks to the worker that owns each slot', async () => {
