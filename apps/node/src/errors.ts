@@ -131,6 +131,19 @@ export const cliErrors = defineErrors('cli', {
     text: '{path} was restored from a cluster with split shards; only a cluster node (--coordinator) can serve it',
   },
   no_keyspace: { retry: 'no', text: 'there is no keyspace {keyspace}; an import with --keyspace creates one' },
+  no_index: { retry: 'no', text: 'the keyspace {keyspace} has no index {index}; it has {names}' },
+  index_not_ready: {
+    retry: 'later',
+    text: 'the index {index} cannot be read yet ({progress}); try again once `orbit keyspaces` no longer shows a build',
+  },
+  misfit: {
+    retry: 'no',
+    text: '{what} does not fit the keyspace: {problem}; write it in the form that `orbit scan --keyspace` prints',
+  },
+  application_writes: {
+    retry: 'no',
+    text: 'only the application can write {keyspace}, because only it has {code}; make the change from a program',
+  },
   backup_elsewhere: {
     retry: 'no',
     text: 'the program that has the directory open made a backup, but it is not in {target}; give a target that both processes see',

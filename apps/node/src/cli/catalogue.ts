@@ -14,6 +14,7 @@ import { demoCommand } from './commands/demo/command.ts'
 import { diskCommand } from './commands/disk/command.ts'
 import { ordersCommand } from './commands/orders/command.ts'
 import { planCommand } from './commands/plan/command.ts'
+import { ifRevisionFlag, indexFlag, keyspacesCommand } from './commands/records/command.ts'
 import { regionCommand } from './commands/region/command.ts'
 import { slowCommand, topCommand } from './commands/requests/command.ts'
 import { resetTimeCommand } from './commands/reset-time/command.ts'
@@ -70,6 +71,7 @@ const get: Command = {
   operands: [{ name: 'KEY', help: 'The key.', required: true }],
   flags: [
     ...targetFlags,
+    keyspaceFlag,
     ...encodingFlags,
     { name: 'raw', kind: 'switch', help: 'Write the exact bytes, even to a terminal.' },
     ...commonFlags,
@@ -78,6 +80,7 @@ const get: Command = {
     { line: 'orbit get user:1', does: 'read from ./data' },
     { line: 'orbit get --url redis://127.0.0.1:7379 user:1', does: 'read from a running server' },
     { line: 'orbit get photo:7 > photo.jpg', does: 'write a binary value to a file' },
+    { line: 'orbit get --keyspace issues \'["acme", 7]\'', does: 'read a record of a typed keyspace' },
   ],
   exits: ['notFound', 'store', 'network'],
 }
@@ -85,13 +88,18 @@ const get: Command = {
 const put: Command = {
   name: 'put',
   summary: 'store a value under a key',
-  description: ['Stores a value. `-` reads it from standard input unchanged; write `-- -` to store a dash.'],
+  description: [
+    'Stores a value. `-` reads it from standard input unchanged; write `-- -` to store a dash.',
+    "With --keyspace, the record keeps its expiry unless --ttl is given. Its indexes are updated and unique ones are enforced, but the application's schema does not check the value.",
+  ],
   operands: [
     { name: 'KEY', help: 'The key.', required: true },
     { name: 'VALUE', help: 'The value, or - for standard input.', required: true },
   ],
   flags: [
     ...targetFlags,
+    keyspaceFlag,
+    ifRevisionFlag,
     durabilityFlag,
     {
       name: 'ttl',
@@ -107,6 +115,7 @@ const put: Command = {
     { line: 'orbit put user:1 \'{"name":"Ada"}\'', does: 'store a string' },
     { line: 'orbit put photo:7 - < photo.jpg', does: 'store a file' },
     { line: 'orbit put --ttl 30s session:9 open', does: 'store a key that expires in 30 seconds' },
+    { line: 'orbit put --keyspace users ada \'{"city":"London"}\'', does: 'replace a record of a typed keyspace' },
   ],
   exits: ['store', 'network'],
 }
@@ -114,9 +123,9 @@ const put: Command = {
 const del: Command = {
   name: 'del',
   summary: 'delete keys',
-  description: ['Deletes keys, in one batch per shard. A missing key is not an error.'],
+  description: ['Deletes keys, in one batch per shard, or records one by one. A missing key is not an error.'],
   operands: [{ name: 'KEY', help: 'The keys.', required: true, many: true }],
-  flags: [...targetFlags, durabilityFlag, ...encodingFlags, ...commonFlags],
+  flags: [...targetFlags, keyspaceFlag, ifRevisionFlag, durabilityFlag, ...encodingFlags, ...commonFlags],
   examples: [
     { line: 'orbit del user:1 user:2', does: 'delete two keys' },
     { line: 'orbit del --hex 00ff', does: 'delete a binary key' },
@@ -130,11 +139,13 @@ const scan: Command = {
   description: [
     'Lists the default keyspace (Redis database 0) in byte order: key, tab, value, with control characters, backslashes and invalid UTF-8 escaped. --json prints one document per line.',
     'A store is read from a snapshot. A server is read page by page, so concurrent writes may or may not appear.',
+    'With --keyspace, it lists one state of each shard by key or by --index. There a prefix of a tuple or an index key matches whole elements, and the bounds continue it.',
   ],
   operands: [],
   flags: [
     ...targetFlags,
     keyspaceFlag,
+    indexFlag,
     ...rangeFlags,
     { name: 'limit', kind: 'count', value: 'N', min: 0, help: 'Maximum number of entries.' },
     { name: 'reverse', kind: 'switch', help: 'List in descending key order.' },
@@ -147,6 +158,7 @@ const scan: Command = {
     { line: 'orbit scan --gte 2015-05 --lt 2015-06 --keys-only', does: 'list the keys of one month' },
     { line: 'orbit scan --reverse --limit 1', does: 'show the last entry' },
     { line: 'orbit scan --json | jq -r .value', does: 'pipe the values to another program' },
+    { line: 'orbit scan --keyspace issues --index byStatus --prefix open', does: 'list records by an index' },
   ],
   exits: ['store', 'network', 'outputClosed'],
 }
@@ -364,6 +376,7 @@ export const commands: readonly Command[] = [
   diskCommand,
   actorsCommand,
   ordersCommand,
+  keyspacesCommand,
   get,
   put,
   del,

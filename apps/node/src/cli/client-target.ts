@@ -1,6 +1,6 @@
 /** A command's target behind the client: the process that shares a directory, or a typed keyspace on a server. */
 
-import { hasCode, type OrbitError } from '@orbitkv/base'
+import { hasCode } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import {
   isHiddenKey,
@@ -171,17 +171,6 @@ export class ClientTarget implements Target {
     })
     for (const { error } of results) if (error !== undefined) throw new ServerError(error)
     return results
-  }
-}
-
-/** The key codec of a keyspace, which the server names when it refuses another. Undefined if there is no such keyspace. */
-export async function keyCodecOn(client: Client, keyspace: string): Promise<string | undefined> {
-  try {
-    const query = { keyspace, limit: 1, keysOnly: true }
-    return (await client.api.read<JsonPage>({ method: 'GET', path: '/v1/kv', query })).entries[0] && ''
-  } catch (error) {
-    if (!hasCode(error, 'store.keyspace_codec')) throw error
-    return String((error as OrbitError).details.found)
   }
 }
 

@@ -51,7 +51,7 @@ export const keyspaceFlag: Flag = {
   name: 'keyspace',
   kind: 'text',
   value: 'NAME',
-  help: 'Use the encoded keys and values of a typed keyspace. With it, --url is the http:// URL of a server.',
+  help: 'Use a typed keyspace, with readable keys and values; --hex and --base64 give its encoded bytes. With it, --url is the http:// URL of a server.',
 }
 
 /** The HTTP API of the first node that `orbit cluster dev` starts. */

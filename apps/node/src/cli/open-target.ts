@@ -1,16 +1,10 @@
 /** Opens the target of a client command: the server at --url, or else the configured data directory. */
 
-import { formatBytes, hasCode, type OrbitError, urlWithoutSecrets, warnOnce } from '@orbitkv/base'
+import { formatBytes, hasCode, type OrbitError, warnOnce } from '@orbitkv/base'
 import { lockPath } from '@orbitkv/log/layout'
 import { type DiskLock, realDisk } from '@orbitkv/runtime'
 import type { ShardedTarget } from '@orbitkv/transfer'
-import {
-  FolderTarget,
-  queriedDatabases,
-  ServerTarget,
-  type Target,
-  type TargetKeyspace,
-} from '@orbitkv/transfer/targets'
+import { FolderTarget, queriedDatabases, ServerTarget, type Target } from '@orbitkv/transfer/targets'
 import type { OpenOptions, openConfig, Store } from 'orbitkv'
 import type { Client } from 'orbitkv/client'
 import { etcdDirectory } from '../config/etcd-keys.ts'
@@ -68,16 +62,29 @@ export function serverUnlessLocal({ args, config }: Context, scheme: 'redis' | '
 }
 
 async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
-  const { args, config } = context
+  const url = serverOf(context) ?? ownNodeUrl(context, 'redis')
+  if (url !== undefined) return openServer(context, url)
+  return openStores(context, purpose)
+    .catch((error) => openOwner(context, error))
+    .catch((error) => openServer(context, ownUrlAfter(context, error, 'redis')))
+}
+
+/** Opens what a command on typed keyspaces names: the directory, or else a client of its server or of the process that shares it. */
+export async function openEither<Opened>(
+  context: Context,
+  directory: () => Promise<Opened>,
+  through: (client: Client) => Opened,
+): Promise<Opened> {
+  const connect = async (url: string): Promise<Opened> => {
+    if (!url.startsWith('http')) throw cliErrors.keyspace_over_redis()
+    return through(await (await import('./connect-api.ts')).connectApi(context, {}, url))
+  }
   const url = serverOf(context)
-  const protocol = keyspaceNameOf(args) === undefined ? 'redis' : 'http'
-  if (url !== undefined) return openServer(context, urlOf(args, protocol) ?? url)
-  const nodeUrl = ownNodeUrl(context, protocol)
-  if (nodeUrl !== undefined) return openServer(context, nodeUrl)
-  const path = config.get('persistence.mmap.data_dir')
-  return openDirectory(context, purpose)
-    .catch(async (error) => openClient(context, await connectToOwner(context, error), path, true))
-    .catch((error) => openServer(context, ownUrlAfter(context, error, protocol)))
+  const server = url === undefined ? ownNodeUrl(context, 'http') : (urlOf(context.args, 'http') ?? url)
+  if (server !== undefined) return connect(server)
+  return directory()
+    .catch(async (error) => through(await connectToOwner(context, error)))
+    .catch((error) => connect(ownUrlAfter(context, error, 'http')))
 }
 
 /** Says so if `?db=` names another database than 0, whose keys a command is about to read or write. */
@@ -86,59 +93,21 @@ export function noteIgnoredDatabase({ notes }: Context, url: string): void {
   if (database !== undefined) notes.line(`this command ignores ?db=${database}, and uses database 0`)
 }
 
-async function openServer(context: Context, url: string): Promise<Target> {
-  const { args, clock } = context
-  if (keyspaceNameOf(args) === undefined) {
-    // The statistics of a server cover all its databases.
-    if (args.command.name !== 'stats') noteIgnoredDatabase(context, url)
-    return ServerTarget.connect(url, clock, credentialsOf(context, url))
-  }
-  if (!url.startsWith('http')) throw cliErrors.keyspace_over_redis()
-  const { connectApi } = await import('./connect-api.ts')
-  return openClient(context, await connectApi(context, {}, url), urlWithoutSecrets(url))
+function openServer(context: Context, url: string): Promise<Target> {
+  // The statistics of a server cover all its databases.
+  if (context.args.command.name !== 'stats') noteIgnoredDatabase(context, url)
+  return ServerTarget.connect(url, context.clock, credentialsOf(context, url))
 }
 
-export function keyspaceNameOf(args: Arguments): string | undefined {
-  // A transfer opens its keyspaces itself, in open-database.ts.
-  const hasFlag = args.command.flags.some(({ name }) => name === 'keyspace')
-  return hasFlag && !['import', 'export'].includes(args.command.name) ? args.text('keyspace') : undefined
+async function openOwner(context: Context, refusal: unknown): Promise<Target> {
+  const client = await connectToOwner(context, refusal)
+  const { ClientTarget } = await import('./client-target.ts')
+  return new ClientTarget(client, context.config.get('persistence.mmap.data_dir'), context.clock, undefined, true)
 }
 
-/** The keyspace of --keyspace, given the key codec that the target has for it. */
-function keyspaceOf(name: string, keyCodec: string | undefined): TargetKeyspace {
-  if (keyCodec === undefined || name === '') throw cliErrors.no_keyspace({ keyspace: name })
-  return { name, keyCodec }
-}
-
-async function openClient(context: Context, client: Client, label: string, isOwner = false): Promise<Target> {
-  const { ClientTarget, keyCodecOn } = await import('./client-target.ts')
-  const name = keyspaceNameOf(context.args)
-  try {
-    const keyspace = name === undefined ? undefined : keyspaceOf(name, await keyCodecOn(client, name))
-    return new ClientTarget(client, label, context.clock, keyspace, isOwner)
-  } catch (error) {
-    await client.close()
-    throw error
-  }
-}
-
-async function openDirectory(context: Context, purpose: Purpose): Promise<Target> {
+export async function openStores(context: Context, purpose: Purpose): Promise<FolderTarget | ShardedTarget> {
   const { checkOutdatedStore } = await import('./outdated-store.ts')
   checkOutdatedStore(context)
-  const target = await openStores(context, purpose)
-  const name = keyspaceNameOf(context.args)
-  if (name === undefined) return target
-  try {
-    const folders = await target.all()
-    const [stored] = folders.flatMap(({ store }) => store.owner.keyspaces.find(name)?.keyCodec ?? [])
-    return Object.assign(target.inKeyspace(keyspaceOf(name, stored)), { close: () => target.close() })
-  } catch (error) {
-    await target.close()
-    throw error
-  }
-}
-
-async function openStores(context: Context, purpose: Purpose): Promise<FolderTarget | ShardedTarget> {
   const { config } = context
   const valueBytesMax = valueBytesMaxOf(config)
   const { path, stores, sharded } = await (await import('../directory/stores.ts')).readDirectory(config)

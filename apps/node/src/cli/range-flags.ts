@@ -35,6 +35,14 @@ function sameEnd(given: readonly string[]): readonly [string, string] | undefine
   return given.includes('lt') && given.includes('lte') ? ['lt', 'lte'] : undefined
 }
 
+/** Whether a command has --keyspace. Without it, the flags that only records have are refused. */
+export function isForRecords(args: Arguments): boolean {
+  if (args.text('keyspace') !== undefined) return true
+  const stray = args.command.flags.find(({ name }) => ['index', 'if-revision'].includes(name) && args.typed(name))
+  if (stray !== undefined) throw cliErrors.flag_not_here({ flag: `--${stray.name}`, what: 'keys outside a --keyspace' })
+  return false
+}
+
 /** The encoding selected by --hex or --base64. */
 export function encodingOf(args: Arguments): Encoding {
   if (args.on('hex') && args.on('base64')) throw cliErrors.flags_conflict({ first: '--hex', second: '--base64' })

@@ -16,6 +16,7 @@ export const runners: Readonly<Record<string, () => Promise<RunCommand>>> = {
   disk: async () => (await import('./commands/disk/run.ts')).disk,
   actors: async () => (await import('./commands/actors/run.ts')).actors,
   orders: async () => (await import('./commands/orders/run.ts')).orders,
+  keyspaces: async () => (await import('./commands/records/run.ts')).keyspaces,
   get: async () => (await import('./commands/get.ts')).get,
   put: async () => (await import('./commands/put.ts')).put,
   del: async () => (await import('./commands/del.ts')).del,

@@ -11,6 +11,7 @@ import { configSchema } from './commands/config-schema.ts'
 import { debugSchemas } from './commands/debug/command.ts'
 import { diskSchemas } from './commands/disk/command.ts'
 import { ordersSchemas } from './commands/orders/schemas.ts'
+import { recordSchemas } from './commands/records/command.ts'
 import { regionSchemas } from './commands/region/schemas.ts'
 import { requestSchemas } from './commands/requests/command.ts'
 import { resetTimeSchema } from './commands/reset-time/command.ts'
@@ -124,6 +125,7 @@ export const schemas = {
   ...debugSchemas,
   ...requestSchemas,
   ...diskSchemas,
+  ...recordSchemas,
   ...regionSchemas,
   ...actorSchemas,
   ...ordersSchemas,

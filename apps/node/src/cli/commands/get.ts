@@ -6,10 +6,11 @@ import { shortText } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { withTarget } from '../open-target.ts'
-import { encodingOf } from '../range-flags.ts'
+import { encodingOf, isForRecords } from '../range-flags.ts'
 
 export async function get(context: Context): Promise<number> {
   const { args, output, json } = context
+  if (isForRecords(args)) return (await import('./records/run.ts')).getRecord(context)
   const encoding = encodingOf(args)
   const key = bytesFromText(args.operand(0) as string, encoding, 'KEY')
   const value = await withTarget(context, 'read', (target) => target.get(key))

@@ -7,14 +7,16 @@ import { shortText } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { withTarget } from '../open-target.ts'
-import { encodingOf } from '../range-flags.ts'
+import { encodingOf, isForRecords } from '../range-flags.ts'
 
 export async function put(context: Context): Promise<number> {
   const { args, output, json } = context
-  const encoding = encodingOf(args)
-  const key = bytesFromText(args.operand(0) as string, encoding, 'KEY')
   const given = args.operands[1]
   const fromInput = given?.text === '-' && !given.literal
+  if (isForRecords(args))
+    return (await import('./records/run.ts')).putRecord(context, fromInput ? await readAll(context.input) : undefined)
+  const encoding = encodingOf(args)
+  const key = bytesFromText(args.operand(0) as string, encoding, 'KEY')
   const value = fromInput ? await readAll(context.input) : bytesFromText(args.operand(1) as string, encoding, 'VALUE')
   const revision = await withTarget(context, 'create', (target) => target.put(key, value, args.number('ttl')))
   if (json)

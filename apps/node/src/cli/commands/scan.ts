@@ -6,10 +6,11 @@ import { counted } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { withTarget } from '../open-target.ts'
-import { encodingOf, rangeOf } from '../range-flags.ts'
+import { encodingOf, isForRecords, rangeOf } from '../range-flags.ts'
 
 export async function scan(context: Context): Promise<number> {
   const { args, output, notes, json } = context
+  if (isForRecords(args)) return (await import('./records/run.ts')).scanRecords(context)
   const encoding = encodingOf(args)
   const keysOnly = args.on('keys-only')
   const range = { ...rangeOf(args, encoding), reverse: args.on('reverse'), keysOnly }
