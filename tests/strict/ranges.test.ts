@@ -149,6 +149,7 @@ test("a client's short range takes one request and no hold, and a long one fails
   await ranks.index('byRank').page()
   await ranks.index('byRank').get(7)
   assert.deepEqual(cursors, [undefined, undefined, undefined, undefined])
-  for (const scan of [() => entriesOf(ranks.range()), () => ranks.count(), () => ranks.index('byRank').count()])
+  assert.equal(await ranks.count(), recordCount)
+  for (const scan of [() => entriesOf(ranks.range()), () => ranks.index('byRank').count()])
     await assert.rejects(scan, { code: /not_yet$/ })
 })
