@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { openShards, serve } from '@orbitkv/http/suite'
 import type { Call } from '@orbitkv/routing'
-import { connect } from 'orbitkv/client'
+import { connect, tuple } from 'orbitkv/client'
 import { interceptRequests } from './places.ts'
 
 interface User {
@@ -110,4 +110,24 @@ test('a page over several shards fetches only the values that it returns', async
     entries.map(({ value }) => value.email),
     ['1000', '1002', '1003'],
   )
+})
+
+test('the reads of one turn share a request to a standalone server, whatever their shards', async (t) => {
+  const { db } = await start(t, 8)
+  const members = db.keyspace<User, [number, string]>('members', {
+    key: tuple(),
+    partitioned: true,
+    indexes: { byEmail: { fields: ['email'], unique: true } },
+  })
+  await Promise.all(numbers.map((at) => members.put([at, 'owner'], { email: `${at}` })))
+  await members.index('byEmail').get([0, '0'])
+  let requestCount = 0
+  interceptRequests(t, db, (send) => {
+    requestCount++
+    return send()
+  })
+  const gets = await Promise.all(numbers.map((at) => members.get([at, 'owner'])))
+  const lookUps = await Promise.all(numbers.map((at) => members.index('byEmail').get([at, `${at}`])))
+  const expected = numbers.map((at) => ({ email: `${at}` }))
+  assert.deepEqual([gets, lookUps.map((entry) => entry?.value), requestCount], [expected, expected, 2])
 })

@@ -1,5 +1,6 @@
 /**
- * Groups the operations issued in one event loop iteration into one batch per shard, kind and set of options.
+ * Groups the operations issued in one event loop iteration into one batch per shard, kind and set of options. The shards of a
+ * standalone server share their batches of reads.
  *
  * A write of a key that is still being written joins the earlier write's batch if that has not been sent. Otherwise it joins
  * a follower: a batch that follows the earlier write's turn (key-turns.ts). The writes of a follower may differ in their timeouts.
@@ -173,7 +174,10 @@ export class Batcher {
     if (last instanceof BatchTurn && last.hasRoom(weight) && sharedOptionsOf(last.group) === sharedOptionsOf(group)) {
       if (last.isFollower || last.group.options.timeoutMs === options.timeoutMs) return last
     }
-    const range = span ?? (slot === undefined ? '' : this.#transport.nodes.rangeOf(slot))
+    const { nodes } = this.#transport
+    // In a cluster, a shard without a leader must not delay the reads of another.
+    const isShared = options.kind !== 'write' && nodes.isStandalone
+    const range = span ?? (slot === undefined ? '' : isShared ? 0 : nodes.rangeOf(slot))
     const open = last === undefined ? batches[range] : last.followers?.[range + sharedOptionsOf(group)]
     if (!isFirst && open?.hasRoom(weight)) return open
     // A full request of scans leaves at once, so that the server reads it while this client decodes other pages.

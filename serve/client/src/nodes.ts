@@ -73,6 +73,10 @@ export class Nodes {
     return this.#cluster === undiscovered || (this.#cluster.slots?.length ?? 0) > 1
   }
 
+  get isStandalone(): boolean {
+    return this.#cluster !== undiscovered && this.#cluster.self === undefined
+  }
+
   /** The index of the slot range that contains a slot. All keys of a range are on one shard. */
   rangeOf(slot: number): number {
     if (this.#cluster === undiscovered) return slot
