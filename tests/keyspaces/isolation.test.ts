@@ -1,6 +1,6 @@
 /**
  * Attempts each anomaly of Hermitage with each kind of read in each place. Exactly those that the table in
- * docs/isolation.md lists must occur. Every reader answers one question: how many of two records have a given value?
+ * docs/transactions.md lists must occur. Every reader answers one question: how many of two records have a given value?
  */
 
 import assert from 'node:assert/strict'
@@ -188,7 +188,7 @@ function meeting(): () => Promise<void> {
   }
 }
 
-const [header, , ...rows] = readFileSync(join(root, 'docs/isolation.md'), 'utf8')
+const [header, , ...rows] = readFileSync(join(root, 'docs/transactions.md'), 'utf8')
   .split('\n\n')
   .find((block) => block.startsWith('| Read |'))!
   .split('\n')

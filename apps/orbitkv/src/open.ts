@@ -42,13 +42,13 @@ export interface OpenOptions extends Partial<OpenValues> {
   /** If false, opening fails unless the store exists. Default: true. */
   readonly createIfMissing?: boolean
   /**
-   * Opens a read-only view that follows the store's writer, which may be another process or thread (docs/readers.md). Writes
+   * Opens a read-only view that follows the store's writer, which may be another process or thread (docs/store.md#readers). Writes
    * fail with `engine.read_only`. Default: false.
    */
   readonly readOnly?: boolean
   /**
    * Serves the store on a socket in its directory, so that other processes of the same user can `connect` to the directory,
-   * and `orbit` commands work beside the program (docs/sharing.md). Default: false.
+   * and `orbit` commands work beside the program (docs/opening.md#sharing-a-directory). Default: false.
    */
   readonly share?: boolean
   /** How many milliseconds to wait while another process has the store open, before `disk.locked`. Default: 0. */

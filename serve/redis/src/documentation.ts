@@ -29,7 +29,7 @@ compare them byte for byte. Commands not listed here return \`ERR unknown comman
 - **Sizes.** Keys may have 8 KiB; values, fields and members 1 MiB (configurable to 16 MiB). Fields and members over 8,175 bytes
   sort by their first 8,143 bytes, then by digest. The small writes of one script or transaction must fit a batch (64 MiB, a
   million records). Times are capped at the year 287,396.
-- **\`maxmemory\`** limits stored data, collections included, rather than process memory ([cache mode](cache.md)). Policies are
+- **\`maxmemory\`** limits stored data, collections included, rather than process memory ([cache mode](store.md#cache-mode)). Policies are
   \`noeviction\`, or \`allkeys-\` or \`volatile-\` with \`lru\`, \`lfu\`, \`ttl\` or \`w-tinylfu\`.
 - **Database 0** is shared with the embedded API, which cannot overwrite collections (\`store.key_of_server\`).
 - **Passwords** are never shown, even by \`CONFIG GET\`.

@@ -40,7 +40,7 @@ function commandLinePage(): string {
       commands.map(({ name, summary }) => [`[\`${name}\`](#${name})`, summary]),
     ),
     '## Directory or server',
-    'Client commands open the data directory of `--data` (default: the configured one, or `./data`), or connect to the server at `--url`. `get`, `scan`, `stats`, `export` and `verify` can read the directory of a running server. To write, use `--url` or stop the server. Most commands also work beside a program that [shares its store](../sharing.md#commands).',
+    'Client commands open the data directory of `--data` (default: the configured one, or `./data`), or connect to the server at `--url`. `get`, `scan`, `stats`, `export` and `verify` can read the directory of a running server. To write, use `--url` or stop the server. Most commands also work beside a program that [shares its store](../opening.md#sharing-a-directory).',
     '## Keys and values',
     'Keys and values are UTF-8 text unless `--hex` or `--base64` is given. Text output escapes control characters and invalid UTF-8; `get` writes the exact bytes to a pipe or file. Keys that start with `\\0orbit\\0` hold the progress of an interrupted import, and `scan` and `export` omit them.',
     '## Errors and exit codes',

@@ -1,7 +1,7 @@
 /**
  * Maps Redis's `maxmemory` and `maxmemory-policy` to the store's cache mode.
  *
- * The limit covers what the store counts (docs/cache.md): the keys, values and collection elements of all databases. When it
+ * The limit covers what the store counts (docs/store.md): the keys, values and collection elements of all databases. When it
  * is reached and the policy is `noeviction` or nothing is evictable, commands that need memory are rejected. With several
  * shards, the limit is divided equally among them.
  */
