@@ -16,7 +16,7 @@ import { eventually } from '../support/wait.ts'
 mkdirSync(join(root, '.cache'), { recursive: true })
 const folder = mkdtempSync(join(root, '.cache/guide-'))
 after(() => rmSync(folder, { recursive: true }))
-saveRecipes('actor-runs.md', folder)
+for (const page of ['actor-runs.md', 'mounted-actors.md']) saveRecipes(page, folder)
 const imports = `import { mail } from './services.ts'\nconst console = { log: mail }, charge = mail\n`
 const payment = recipesOf('actors.md', 'ts').find((text) => text.includes('async pay'))
 writeFileSync(join(folder, 'orders.ts'), imports + recipesOf('actor-runs.md', 'ts')[0])

@@ -1,5 +1,5 @@
 /**
- * `npm run test:next [-- TARBALL]`: builds the application of docs/nextjs.md on the packed package, and drives it in Chromium
+ * `npm run test:next [-- TARBALL]`: builds the application of docs/mounted-actors.md on the packed package, and drives it in Chromium
  * behind nginx: through a login, ten live hooks, an edit, and a kill and an overlapping deploy during a run.
  */
 
@@ -64,7 +64,9 @@ const orderMethods = (release: number): string => `
 
 /** A click adds the number of the release. */
 function filesOf(release: number): Record<string, string> {
-  const files = Object.fromEntries(recipesOf('nextjs.md', 'js|tsx?').map((text) => [/^\/\/ (.*)/.exec(text)![1], text]))
+  const recipes = recipesOf('mounted-actors.md', 'js|tsx?')
+  const ofNext = recipes.slice(recipes.findIndex((text) => text.startsWith('// next.config.mjs')))
+  const files = Object.fromEntries(ofNext.map((text) => [/^\/\/ (.*)/.exec(text)![1], text]))
   const counting = replaced(files['orbit.ts'], '+= 1', `+= ${release}`)
   // The first build checks the recipe's types, which takes much of its time.
   if (release > 1)

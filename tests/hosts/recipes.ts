@@ -16,10 +16,10 @@ export function recipesOf(page: string, language: string): string[] {
   return Array.from(blocks, ([, text]) => text)
 }
 
-/** Saves each TypeScript block of a page whose first line is a comment with the name of a file. */
+/** Saves each TypeScript block of a page whose first line is a comment with the name of a file in the project's own folder. */
 export function saveRecipes(page: string, folder: string, edit = (text: string) => text): void {
   for (const text of recipesOf(page, 'ts')) {
-    const [, name] = /^\/\/ (\S+\.ts)\n/.exec(text) ?? []
+    const [, name] = /^\/\/ ([\w.]+\.ts)\n/.exec(text) ?? []
     if (name !== undefined) writeFileSync(join(folder, name), edit(text))
   }
 }

@@ -24,10 +24,10 @@ const introductions: Record<string, readonly [purpose: string, manual: string, f
     'client',
     'connectDatabase connect ConnectOptions Client actorsOf',
   ],
-  'orbitkv/react': ['React hooks for actors and watches', 'actors-reference', 'useActor useWatch'],
+  'orbitkv/react': ['React hooks for actors and watches', 'mounted-actors', 'useActor useWatch'],
   'orbitkv/orders': ['The order store', 'orders', 'openOrders Orders connectOrders'],
   'orbitkv/records': ['Tables of fixed-size records', 'records', 'defineTable openRecords Table Query'],
-  'orbitkv/level': ['A Level database', 'level', 'OrbitLevel'],
+  'orbitkv/level': ['A Level database', 'bundling', 'OrbitLevel'],
   'orbitkv/config': ['The settings of a store, without loading an engine', 'operating/config', 'openConfig'],
 }
 

@@ -13,7 +13,7 @@ const root = fileURLToPath(new URL('../../..', import.meta.url))
 const preloads = process.execArgv.filter((flag) => flag.startsWith('--import='))
 const flags = ['--conditions=orbit-source', '--disable-warning=ExperimentalWarning', ...preloads]
 
-const examplePattern = /^```ts\n([\s\S]*?)^```$/m
+const examplePattern = /^```ts\n(import [\s\S]*?)^```$/m
 const outputPattern = /^It prints:\n\n```\n([\s\S]*?)^```$/m
 
 const pages = [

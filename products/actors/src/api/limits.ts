@@ -1,5 +1,5 @@
 /**
- * The fixed limits of actors; docs/actors-reference.md lists them. Those that can be set are in config.ts and in
+ * The fixed limits of actors; docs/actors.md lists them. Those that can be set are in config.ts and in
  * definitions.
  */
 
