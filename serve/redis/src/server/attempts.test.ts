@@ -59,7 +59,9 @@ for (const [name, times, reply] of [
       const counter = miss(workers.stores[shard].owner, times)
       const replies = await client.say(`MULTI\r\nINCR ${a}\r\nINCR ${b}\r\nGET ${key}\r\nEXEC\r\n`, 5000)
       assert.match(replies, new RegExp(`\\*3\r\n:1\r\n:1\r\n${reply}$`))
-      assert.equal(counter.misses, misses)
+      // The limit applies to each round. The coordinator has one round before the other shard's trial, and one after it.
+      const rounds = shard === 0 ? 2 : 1
+      assert.equal(counter.misses, Math.min(times, rounds * misses))
       assert.equal(await client.call('MGET', a, b), '*2\r\n$1\r\n1\r\n$1\r\n1\r\n')
       await workers.close()
     })
