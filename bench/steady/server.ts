@@ -128,7 +128,7 @@ export const rate: Part = async (trial) => {
   }
 }
 
-/** The bound is that of docs/operating/disk-use.md. The history has a million versions. */
+/** The bound is that of docs/operating/monitoring.md. The history has a million versions. */
 export const throttled: Part = async (trial) => {
   const group = makeColdGroup(totalmem(), trial.folder)
   trial.after(async () => group.remove())

@@ -1,5 +1,5 @@
 /**
- * Every Redis command by the growth that docs/operating/backends.md allows it. `;` ends a case and `&` joins the commands
+ * Every Redis command by the growth that docs/sizing.md allows it. `;` ends a case and `&` joins the commands
  * of one, which leave the data as they found it.
  *
  * `h`, `l`, `s`, `z` and `x` are the collections that grow, `one` and `zone` have one member, and `k` is a string. `FIRST`,

@@ -14,7 +14,7 @@ import { startServer } from '../support/orbit.ts'
 import { eventually, waitMsMax } from '../support/wait.ts'
 import { recipesOf, replaced, startProxy } from './recipes.ts'
 
-const manual = 'operating/proxies.md'
+const manual = 'operating/server.md'
 const password = 'a-long-test-password'
 const auth = `default:${password}`
 const skip = !(onPath('nginx') && onPath('haproxy')) && 'nginx or haproxy is not installed'
@@ -46,7 +46,7 @@ function handshakeFrom(origin: string): Record<string, string> {
 
 test('the recipes for reverse proxies', { skip }, async (t) => {
   const folder = temporaryFolder(t).path
-  writeFileSync(join(folder, 'orbit.toml'), replaced(recipesOf(manual, 'toml')[0], '7479', '0'))
+  writeFileSync(join(folder, 'orbit.toml'), replaced(recipesOf(manual, 'toml').at(-1)!, '7479', '0'))
   writeFileSync(join(folder, 'actors.mjs'), actorModule)
   const env = {
     ORBIT_SERVER_WORKERS: '1',

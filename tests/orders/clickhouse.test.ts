@@ -62,7 +62,7 @@ async function keepsNewestRows(t: TestContext, url: string, query: (sql: string)
   await query(version1[0].replace('old', 'orders'))
   const migrated = await open(t, { url })
   await migrated.store([{ instrument, id: 1, orders: newest }], signal)
-  const recipe = recipesOf('operating/upgrading-reference.md', 'sql').find((text) => text.includes('orders_ranked'))!
+  const recipe = recipesOf('operating/upgrading.md', 'sql').find((text) => text.includes('orders_ranked'))!
   for (const statement of recipe.split(';').slice(0, -1)) await query(statement)
   const created = await open(t, { url, table: 'created' })
   await created.store([{ instrument, id: 1, orders: newest }], signal)

@@ -107,7 +107,7 @@ export function manualSuite(installation: Installation, { isThorough }: { isThor
     await reader.follow(section(page, 'Example: a server for a shop'))
     assert.equal(await run(`${loadUsers}; ${readAsShop}`), 'OK\nCorner Tea')
 
-    await reader.follow(section(page, 'Revoking access'))
+    await reader.follow(section(read('docs/operating/users.md'), 'Revoking access'))
     assert.match(await run(`${loadUsers}; ${readAsShop}`), /^OK\n.*"status":401/)
   })
 

@@ -1,4 +1,4 @@
-/** Sizes a store's buffers from its share of the memory budget. See docs/operating/memory.md. */
+/** Sizes a store's buffers from its share of the memory budget. See docs/sizing.md. */
 
 import { MiB } from '@orbitkv/base'
 import type { LsmSizes } from '@orbitkv/engine-lsm'

@@ -1,5 +1,5 @@
 /**
- * A store's share of the memory budget of its process. See docs/operating/memory.md.
+ * A store's share of the memory budget of its process. See docs/sizing.md.
  *
  * Half of the budget goes to the stores, in equal shares. The rest is for the runtime, requests and the page cache.
  * Stores of all threads are counted together, so a share shrinks when the process opens more stores than it expected.

@@ -1,6 +1,6 @@
 /**
  * The record of a request, which every protocol fills, and a worker's readers of it: the slow log, the counts of the busiest
- * users and keys, and the audit of deletes. See docs/operating/clients.md.
+ * users and keys, and the audit of deletes. See docs/operating/monitoring.md.
  *
  * Invariants: a record holds no value and no password. Its text has one character per byte (text.ts).
  */

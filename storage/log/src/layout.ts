@@ -46,7 +46,7 @@ export function segmentNumberOf(fileName: string, kind: SegmentKind = 'log'): nu
   return match === null || match[2] !== kind ? undefined : Number(match[1])
 }
 
-/** The kinds of file whose size or number follows the writes. docs/operating/disk-use.md says what removes each. */
+/** The kinds of file whose size or number follows the writes. docs/operating/monitoring.md says what removes each. */
 export type FileKind = SegmentKind | 'checkpoint' | 'table' | 'other'
 
 export function fileKindOf(directoryName: string, fileName: string): FileKind {
