@@ -110,7 +110,8 @@ class ServerKeyspaces implements Keyspaces {
       )
       if (unbuilt.length === 0) return
       const problem = unbuilt.find(({ failure }) => failure)?.failure?.message
-      if (problem !== undefined) throw cliErrors.keyspace_unfit({ keyspace: name, problem })
+      const advice = 'correct the records that the index refuses, or import the file into an empty database'
+      if (problem !== undefined) throw cliErrors.keyspace_unfit({ keyspace: name, problem, advice })
       await this.#context.clock.sleep(buildPollMs)
     }
   }

@@ -86,8 +86,9 @@ export class Destinations {
   chosen(form: ValueForm): Destination | undefined {
     const { keyspace: name, keyCodec = 'utf8' } = this.#flags
     if (name === undefined || this.#byName.has('')) return this.#byName.get('')
-    const refuse = (problem: string): Error => cliErrors.keyspace_unfit({ keyspace: name, problem })
-    if (this.#byName.size > 0) throw refuse('the file also has plain keys, so it needs no --keyspace')
+    const refuse = (problem: string, advice: string): Error =>
+      cliErrors.keyspace_unfit({ keyspace: name, problem, advice })
+    if (this.#byName.size > 0) throw refuse('the file also has plain keys', 'leave out --keyspace')
     const stored = this.#stored.find((one) => one.name === name)
     // JSON suits several codecs, so whole records leave the choice to the first program that writes.
     const valueCodec =
@@ -96,13 +97,14 @@ export class Destinations {
     this.#checkFlags(definition)
     const codecs = codecsOf(definition)
     if (form === 'cells' && valueCodec === undefined)
-      throw refuse('it has recorded no value codec; name it with --value-codec')
+      throw refuse('it has recorded no value codec', 'name it with --value-codec')
     if (form !== 'encoded' && (codecs.key === undefined || codecs.value === undefined))
       throw refuse(
-        `only its application has the codec ${codecs.key ? valueCodec : definition.keyCodec}; write the records from a program`,
+        `only its application has the codec ${codecs.key ? valueCodec : definition.keyCodec}`,
+        'write the records from a program',
       )
     if (form === 'records' && !holdsJson(codecs.value) && !holdsText(codecs.value))
-      throw refuse(`its value codec ${valueCodec} cannot hold a whole record; name one column with --value`)
+      throw refuse(`its value codec ${valueCodec} cannot hold a whole record`, 'name one column with --value')
     this.#byName.set('', { definition, codecs, number: 1 })
     return this.#byName.get('')
   }
