@@ -39,15 +39,16 @@ function insertion(quote: (text: string) => string): string {
   return `create table t (id int, price numeric, sold boolean, note text); insert into t values ${values};`
 }
 
-/** Imports a file, and adds the flag for its dialect and the printed `--types` when an error asks for them. */
-async function load(folder: string, file: string, dialect: string, ...flags: string[]): Promise<unknown[]> {
+/** Imports a file, and adds the flag that names its writer and the printed `--types` when an error asks for them. */
+async function load(folder: string, file: string, writer: string, ...flags: string[]): Promise<unknown[]> {
   const args = ['import', file, '--key', 'id', '--keyspace', file, '--key-codec', 'u32', '--data', 'data', ...flags]
   for (let tries = 0; ; tries++) {
     const { code, stderr } = await runInProcess(args, { folder })
     if (code === 0) break
     const types = /pass --types (\S+),/.exec(stderr)?.[1]
-    assert.ok(tries < 2 && (types !== undefined || stderr.includes(dialect)), stderr)
-    args.push(...(types === undefined ? [dialect] : ['--types', types]))
+    const dialect = new RegExp(`(--[a-z-]+) for [^-]*${writer}`).exec(stderr)?.[1]
+    assert.ok(tries < 2 && (types ?? dialect) !== undefined, stderr)
+    args.push(...(types === undefined ? [dialect!] : ['--types', types]))
   }
   const db = await openDatabase(join(folder, 'data'))
   return mapAll(db.keyspace(file, { key: u32 }).range(), ({ value }) => value).finally(() => db.close())
@@ -69,10 +70,11 @@ test('the files of PostgreSQL', { skip: !postgresFolder && 'PostgreSQL is not in
   execFileSync(join(postgresFolder, 'postgres'), ['--single', '-F', '-D', 'pg', 'postgres'], { ...options, input })
   const types = ['--types', 'id:number,price:number,sold:boolean,note:string']
   assert.deepEqual(
-    await load(folder, 't.tsv', '--backslash-escapes', '--columns', 'id,price,sold,note', ...types),
+    await load(folder, 't.tsv', 'text format of PostgreSQL', '--columns', 'id,price,sold,note', ...types),
     rows,
   )
-  for (const file of ['t.csv', 'quoted.csv']) assert.deepEqual(await load(folder, file, '--quoting'), withoutEmpty)
+  for (const file of ['t.csv', 'quoted.csv'])
+    assert.deepEqual(await load(folder, file, 'CSV of PostgreSQL'), withoutEmpty)
 })
 
 test('the files of SQLite', { skip: lacksSqlite }, async (t) => {
@@ -85,6 +87,6 @@ test('the files of SQLite', { skip: lacksSqlite }, async (t) => {
     ['t.json', ['-json'], rows],
   ] as const) {
     writeFileSync(join(folder, file), execFileSync('sqlite3', [...flags, ':memory:', `${table} select * from t`]))
-    assert.deepEqual(await load(folder, file, '--quoting'), numbered(wanted), file)
+    assert.deepEqual(await load(folder, file, 'SQLite'), numbered(wanted), file)
   }
 })

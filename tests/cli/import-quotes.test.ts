@@ -69,6 +69,22 @@ test('an oversized cell is refused as a cell, unless --value leaves it out', asy
   assert.equal((await load(t, 'a.csv', text, '--value', 'name')).code, 0)
 })
 
+test('quotes at the start of an escaped TSV file without a header are neither dropped nor kept by a guess', async (t) => {
+  const flags = ['--columns', 'name,id', '--backslash-escapes']
+  const text = '"Heroes\\n"\t1\n'
+  const { code, said } = await load(t, 'a.tsv', text, ...flags)
+  assert.equal(code, 7)
+  assert.match(said, /a\.tsv:1:1: .*--no-quoting.*--quoting/)
+  assert.equal(await (await load(t, 'a.tsv', text, ...flags, '--no-quoting')).nameOf('1'), '"Heroes\n"')
+  assert.equal(await (await load(t, 'a.tsv', text, ...flags, '--quoting')).nameOf('1'), 'Heroes\n')
+})
+
+test('a malformed quote under --backslash-escapes advises leaving that flag out', async (t) => {
+  const text = 'id,name\n1,"C:\\"\n2,"D:"\n'
+  assert.match((await load(t, 'a.csv', text, '--backslash-escapes')).said, /leave out --backslash-escapes/)
+  assert.equal(await (await load(t, 'a.csv', text)).nameOf('1'), 'C:\\')
+})
+
 test('the limit on size applies to a whole row, and to the header', async (t) => {
   const cells = ['a', 'b', 'c'].map((name) => name + '\x01'.repeat(MiB / 4)).join()
   assert.match((await load(t, 'a.csv', `id,a,b,c\n1,${cells}\n`)).said, /a\.csv:2:1: the row has \d+ characters/)

@@ -76,7 +76,7 @@ class Collector extends Library {
 
 const escapes = new Map(Object.entries({ b: '\b', f: '\f', n: '\n', r: '\r', t: '\t', v: '\v', 0: '\0', Z: '\x1a' }))
 const nameTheDialect =
-  'pass --backslash-escapes if a database wrote the file, --quoting if a spreadsheet did, or --no-quoting if all quotes and backslashes are text'
+  'pass --backslash-escapes for the text format of PostgreSQL, MySQL or ClickHouse, --quoting for the CSV of PostgreSQL or SQLite and the files of a spreadsheet, or --no-quoting if all quotes and backslashes are text'
 
 export class CsvParser implements Parser<Cells> {
   readonly #dialect: Dialect
@@ -212,7 +212,10 @@ export class CsvParser implements Parser<Cells> {
         : code === 'INVALID_OPENING_QUOTE'
           ? 'there is a quote inside an unquoted cell, which may be the rest of an earlier quoted one'
           : 'there is text after a closing quote'
-    const flags = `--backslash-escapes if quotes are written as \\", ${code === 'CSV_QUOTE_NOT_CLOSED' ? '' : '--quoting if this quote is text, '}`
-    return fatal(this.#line, problem, `correct it, or pass ${flags}or --no-quoting if all quotes are text`)
+    const escaping = this.#dialect.hasEscapes
+      ? 'leave out --backslash-escapes if backslashes are text, or pass'
+      : 'or pass --backslash-escapes if quotes are written as \\",'
+    const quoting = code === 'CSV_QUOTE_NOT_CLOSED' ? '' : '--quoting if this quote is text, or '
+    return fatal(this.#line, problem, `correct it, ${escaping} ${quoting}--no-quoting if all quotes are text`)
   }
 }

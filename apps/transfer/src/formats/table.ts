@@ -65,6 +65,11 @@ export async function openTable(
   const hasHeader = columns === undefined || headerLine !== undefined
   // Databases quote nothing in TSV, so a quoted header shows the dialect.
   const isTsv = delimiter === '\t'
+  if (isTsv && flags.hasEscapes && flags.quoting === undefined && !hasHeader && first?.isQuoted) {
+    const advice =
+      'add --no-quoting if quotes are text, as in the files of PostgreSQL, or --quoting if they enclose cells'
+    return fatal(line, 'the quotes around a cell may be a part of its text', advice)
+  }
   const quoting = flags.quoting ?? (isTsv && flags.hasEscapes && !first?.isQuoted ? 'none' : undefined)
   const isStandard = (isTsv && hasHeader && first?.isQuoted) || (flags.isStandard && cells.includes('encoding'))
   const isPadded = hasHeader && cells.slice(1).some((cell) => /^ +\S/.test(cell))
