@@ -146,6 +146,20 @@ test('the columns of --key are the elements of a tuple, and --prefix selects by 
   }
 })
 
+test('a range without --keyspace is refused where only keyspaces have records, and each advised flag works', async (t) => {
+  const { run } = await prepare(t, {}, (db) => db.keyspace('issues').put('acme/1', {}))
+  const exporting = (flags: string) => run(`export - --format ndjson ${flags}`)
+  for (const range of ['--prefix acme', '--gte a']) {
+    const { code, stderr } = await exporting(range)
+    assert.equal(code, 7)
+    assert.match(stderr, /the keyspace issues.*--keyspace.*--plain/)
+    assert.match((await exporting(`${range} --keyspace issues`)).stdout, /acme\/1/)
+    assert.equal((await exporting(`${range} --plain`)).code, 0)
+  }
+  await run('put 1 one')
+  assert.equal((await exporting('--prefix acme')).code, 0)
+})
+
 test('an index with a function is rebuilt after an import into a directory, and refused by a server', async (t) => {
   const definition = { indexes: { byName: { by: (product: { name: string }) => product.name } } }
   const fill = (db: OrbitDatabase) => db.keyspace<{ name: string }>('products', definition).put('p1', { name: 'Tea' })

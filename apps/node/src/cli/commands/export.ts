@@ -105,8 +105,10 @@ async function select({ args }: Context, database: OpenDatabase, range: ScanRang
     for (const shard of await plain.all()) shard.pin()
   const name = args.text('keyspace')
   const plainPart = { target: plain, origin: undefined, range }
-  if (name === undefined && (args.on('plain') || bounds.some((bound) => range[bound] !== undefined)))
+  if (name === undefined && (args.on('plain') || bounds.some((bound) => range[bound] !== undefined))) {
+    if (!args.on('plain') && args.text('on-error') !== 'skip') await refuseRangeOfNothing(database, range)
     return { parts: [plainPart], keyspaces: [], omissions: [] }
+  }
   const { omissions, reachesKeyspaces } =
     name === undefined ? await notExported(plain, await database.client()) : { omissions: [], reachesKeyspaces: true }
   if (omissions.length > 0 && args.text('on-error') !== 'skip')
@@ -121,6 +123,23 @@ async function select({ args }: Context, database: OpenDatabase, range: ScanRang
     return { target: all.targetOf(keyspace), origin, range: own }
   })
   return { parts: name === undefined ? [plainPart, ...parts] : parts, keyspaces, omissions }
+}
+
+/** A range selects plain values, so in a database that has only keyspaces it would always give an empty file. */
+async function refuseRangeOfNothing(database: OpenDatabase, range: ScanRange): Promise<void> {
+  // The Redis protocol lists no keyspaces.
+  if (database.plain instanceof ServerTarget) return
+  // The range comes first, since a user may have the right to read only that.
+  for (const within of [range, {}])
+    for await (const page of database.plain.pages({ ...within, limit: 1, keysOnly: true })) if (page.length > 0) return
+  const names = (await (await database.keyspaces()).list()).map(({ name }) => name)
+  if (names.length === 0) return
+  throw cliErrors.left_out({
+    what: 'the export',
+    parts: `the keyspace${names.length > 1 ? 's' : ''} ${names.join(', ')}`,
+    advice:
+      'name the keyspace of the range with --keyspace, or pass --plain for the plain values, of which there are none',
+  })
 }
 
 /** Encodes the bounds by the key codec. A prefix of a tuple covers the keys that begin with its elements. */
