@@ -15,7 +15,7 @@ import { headerOf } from '../collections/collections.ts'
 import { unknownSize } from '../collections/header.ts'
 import { redisKeyspace, storageIndexOfKeys, stringTag } from '../collections/keyspaces.ts'
 import { PendingChanges } from '../collections/pending.ts'
-import type { Call } from '../core/command.ts'
+import type { Call, Command } from '../core/command.ts'
 import { dateOf } from '../core/read-arguments.ts'
 import { hasChanged, runAtomically } from '../core/transaction.ts'
 import type { Notification } from '../notifications/notifications.ts'
@@ -23,7 +23,7 @@ import { elementsOf, isError, isNull, wordOf } from '../protocol/reply-reader.ts
 import { storeErrorText } from '../protocol/store-errors.ts'
 import { latin1 } from '../protocol/text.ts'
 import { indexesOfKeys } from '../workers/routed-keys.ts'
-import { argumentsOf, type Piece, type PieceWork, type Work } from '../workers/shard-messages.ts'
+import { argumentsOf, type Piece, type PieceWork, type Words, type Work } from '../workers/shard-messages.ts'
 import { Overtaking } from './overtaking.ts'
 import { LimitedChanges, type PartRunner } from './part-runner.ts'
 import type { RedisShard } from './redis-shard.ts'
@@ -176,7 +176,7 @@ export class Trials {
     for (const { database, protocol, words } of pieces) {
       const args = argumentsOf(words)
       const command = this.runner.find(args)
-      for (const index of command.mayWrite ? indexesOfKeys(command, args) : []) {
+      for (const index of command.mayWrite && !replacesKeys(command, words) ? indexesOfKeys(command, args) : []) {
         const key = words[index]
         const name = String.fromCharCode(database) + key
         const copy = copies.has(name) ? undefined : this.#copy(call, { database, protocol }, key)
@@ -198,6 +198,12 @@ export class Trials {
 
 function recordOf(databases: Call['databases'], database: number, key: string): RecordView | undefined {
   return databases.ownerOf(database).get(redisKeyspace, Buffer.from(key, 'latin1'), 0, key.length)
+}
+
+/** Whether a command leaves its keys in the same state whatever they held, so that they need not be put back for it. */
+function replacesKeys({ name }: Command, words: Words): boolean {
+  if (name === 'set') return words.length === 3 || (words.length === 5 && /^[ep]x(at)?$/i.test(words[3]))
+  return ['del', 'unlink', 'mset', 'setex', 'psetex'].includes(name)
 }
 
 function needsCopy(record: RecordView | undefined, nowMs: number): record is RecordView {

@@ -8,6 +8,7 @@ import { Router } from '@orbitkv/routing'
 import { preparedKeyspace } from '@orbitkv/transactions'
 import { redisConfig } from '../config.ts'
 import { Scripts } from '../scripts/scripts.ts'
+import { PartRunner } from '../server/part-runner.ts'
 import { encode, type TestClient } from '../server/server-suite.ts'
 import { TestCluster } from './cluster-suite.ts'
 import { startTestWorkers, type TestWorkersOptions } from './workers-suite.ts'
@@ -199,6 +200,30 @@ test('a collection keeps its expiry if a part is applied long after its trial', 
   assert.equal(await client.call('EVAL', script, 2, a, b), ':2\r\n')
   assert.equal(await ask(client, `PTTL ${b}`), ':-2')
 })
+
+for (const [commands, copies, left] of [
+  ['DEL A B', 0, '$-1 $-1'],
+  ['UNLINK A B', 0, '$-1 $-1'],
+  ['MSET A 1 B 2', 0, '1 2'],
+  ['MULTI; SET A 1 EX 60; SETEX B 60 2; EXEC', 0, '1 2'],
+  ['MULTI; SET A 1; SET B 2 EX 60 XX; EXEC', 1, '1 2'],
+  ['MULTI; SET A 1; SET B 2 KEEPTTL; EXEC', 1, '1 $-1'],
+  ['MULTI; DEL A; INCR B; SET {B}n 1; PERSIST B; EXEC', 1, '$-1 8'],
+] as const) {
+  test(`an expiring value is copied into a part only if the writes depend on it: ${commands}`, async (context) => {
+    const { workers, a, b, client } = await start(context)
+    await ask(client, `SET ${a} 7 PX 5000; SET ${b} 7 PX 5000`)
+    const { call } = Router.prototype
+    context.mock.method(Router.prototype, 'call', function (this: Router, ...args: Parameters<Router['call']>) {
+      if ((args[2] as { kind: string }).kind === 'commit') workers.clock.stepWall(6000)
+      return call.apply(this, args)
+    })
+    const pieces = context.mock.method(PartRunner.prototype, 'runPiece').mock
+    await ask(client, commands.replaceAll(/\bA\b/g, a).replaceAll(/\bB\b/g, b))
+    assert.equal(await ask(client, `MGET ${a} ${b}`), `*2 ${left}`)
+    assert.equal(pieces.calls.filter(({ arguments: [{ words }] }) => words[0] === 'dump').length, copies)
+  })
+}
 
 test('the golden part of cluster version 5 applies', async (context) => {
   const cluster = await TestCluster.start(context)

@@ -60,6 +60,7 @@ test('a pipeline keeps its order around reads', async (t) => {
 
 for (const [name, come] of Object.entries({
   'is deleted': (a: string, b: string) => [`MSET ${a} 1 ${b} 1`, `DEL ${a} ${b}`],
+  'is flushed': (a: string, b: string) => [`MSET ${a} 1 ${b} 1`, 'MULTI; FLUSHDB; EXEC'],
   expires: (a: string, b: string) => [`MULTI; SET ${a} 1 PX 5000; SET ${b} 1 PX 5000; EXEC`, 'PING'],
 })) {
   test(`a key that is created and ${name} between the rounds counts as changed`, async (t) => {
