@@ -48,9 +48,6 @@ const commandLines: Readonly<Record<string, readonly (readonly string[])[]>> = {
   'Socket.IO on a cluster client': [[process.execPath, 'socket-io.mjs', 'cluster']],
 }
 
-/** A single Redis refuses a cluster client. On three nodes, Socket.IO's count of servers through one is not reliable. */
-const leftOut: Readonly<Record<string, RegExp>> = { redis: /cluster client/, cluster: /Socket.IO on a cluster client/ }
-
 const deployments: Readonly<Record<string, (context: TestContext) => Promise<Deployment>>> = {
   redis: (context) =>
     oneServer(context, /Ready to accept/, (data, port) => [
@@ -157,7 +154,8 @@ for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys
   test(`the programs outlast a restart of each server: ${name}`, async (context) => {
     const { servers, untilHealthy } = await deployments[name](context)
     const ports = servers.map(({ port }) => port)
-    const names = Object.keys(commandLines).filter((its) => !leftOut[name]?.test(its))
+    // A single Redis refuses a cluster client.
+    const names = Object.keys(commandLines).filter((its) => name !== 'redis' || !its.includes('cluster client'))
     const programs = names.map(
       (its, i) => new Program(its, /Socket|cluster/.test(its) ? ports : [ports[i % ports.length]]),
     )

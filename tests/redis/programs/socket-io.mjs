@@ -12,12 +12,15 @@ const Redis = load('ioredis')
 
 const urls = process.env.REDIS_URLS.split(',')
 const isCluster = process.argv[2] === 'cluster'
+const plainOptions = { maxRetriesPerRequest: null }
+// The adapter adds up the subscribers of each node, and ioredis forgets a node that has restarted, on Redis Cluster too.
+const clusterOptions = { slotsRefreshInterval: 5000 }
 const servers = []
 const connections = []
 for (let index = 0; index < 3; index++) {
   const url = urls[index % urls.length]
   const pair = [0, 1].map(() =>
-    (isCluster ? new Redis.Cluster([url]) : new Redis(url, { maxRetriesPerRequest: null })).on('error', () => {}),
+    (isCluster ? new Redis.Cluster([url], clusterOptions) : new Redis(url, plainOptions)).on('error', () => {}),
   )
   const http = createServer().listen(0, '127.0.0.1')
   servers.push(
