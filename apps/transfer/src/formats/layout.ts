@@ -78,7 +78,7 @@ function openJson(
     const step = parsed && (isProblem(parsed) ? parsed : mapped(parsed, map(parsed.record, number), 1))
     again = step && !isProblem(step) && 'hasRecord' in step.record && step.record.hasRecord ? parsed : undefined
     if (step === undefined || !isProblem(step) || step.isFatal || number > 1) return step
-    if (nestedArray === undefined && (format !== 'json' || !hasKey || isArray)) return step
+    if (nestedArray === undefined && (format !== 'json' || !hasKey || isArray || start[0] !== '{')) return step
     const problem = step.problem.startsWith('is not JSON')
       ? 'begins a JSON object that does not end on this line'
       : step.problem

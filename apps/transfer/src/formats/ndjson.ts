@@ -76,5 +76,5 @@ export function parseObject(raw: Uint8Array, line: number, valuesMax: number): P
 }
 
 function reasonOf({ message }: SyntaxError): string {
-  return message.split(/ in JSON|, ".*" is not valid|, \.{3}| \(line/, 1)[0]
+  return message.split(/ in JSON|, "|, \.{3}| \(line/, 1)[0]
 }

@@ -214,6 +214,11 @@ test('a nested array and a file without a header resume after a corrected record
   }
 })
 
+test('a comment above a JSON array is refused as what it is', async () => {
+  const { text } = await load('comment.json', '// exported by hand on Monday\n[{"id":1}]', '--key id')
+  assert.match(text, /comment\.json:1:1: is not JSON \(Unexpected token '\/'\); correct it/)
+})
+
 test('a CSV export has no formulas or control characters, and reads back exactly', async () => {
   const cells = ['=1+1', '+1+1', '-1+1', '@SUM(A1)', ' =1', '\t=1', "'=1", "'", '-5', 'a;=1', '\x1b[31m']
   const records = cells.flatMap((key, i) => [
