@@ -9,6 +9,7 @@ import { type Disk, readOrZeros, withFile } from '@orbitkv/runtime'
 import { readDurableWatermark } from '../durable-watermark.ts'
 import { entriesOf, segmentFileName, segmentNumberOf } from '../layout.ts'
 import { batchHeader, batchHeaderBytes, batchMagic, segmentHeaderBytes, sortedFooterBytes } from '../segments/format.ts'
+import { loadBatchHead, newBatchHead, skipZeros } from '../segments/scan.ts'
 import { decodeHeader } from '../segments/segment.ts'
 import { readFooter } from '../segments/sorted-segment.ts'
 
@@ -38,15 +39,35 @@ function isNewerSorted(disk: Disk, path: string, revision: number): boolean {
   })
 }
 
-/** Whether the log ends where it was last closed, at `position`, and yet has a later segment that does not continue it. */
+/**
+ * Whether the log ends where it was last closed, and yet has a later segment that continues neither it nor a table that ends at
+ * `position`. The table is behind the log if its flush at the close has failed.
+ */
 export function hasStraySegment(disk: Disk, logDirectory: string, position: number): boolean {
   const { segment, bytes } = readDurableWatermark(disk, logDirectory)
   const numbers = entriesOf(disk, logDirectory).flatMap((name) => segmentNumberOf(name) ?? [])
   const next = numbers.find((number) => number > segment)
   if (next === undefined || !numbers.includes(segment)) return false
-  const at = (number: number, offset: number): number | undefined =>
-    positionAt(disk, `${logDirectory}/${segmentFileName(number)}`, offset)
-  return at(segment, bytes) === undefined && (at(next, segmentHeaderBytes) ?? Infinity) > position + 1
+  const closed = `${logDirectory}/${segmentFileName(segment)}`
+  if (positionAt(disk, closed, bytes) !== undefined) return false
+  const first = positionAt(disk, `${logDirectory}/${segmentFileName(next)}`, segmentHeaderBytes)
+  if (first !== undefined && first <= position + 1) return false
+  const last = lastPositionIn(disk, closed)
+  return first === undefined ? last <= position : first > last + 1
+}
+
+function lastPositionIn(disk: Disk, path: string): number {
+  return withFile(disk, path, (file) => {
+    const words = new Uint32Array(Math.floor(file.size() / 4))
+    readOrZeros(file, new Uint8Array(words.buffer), 0, words.byteLength, 0)
+    const head = newBatchHead()
+    for (let offset = segmentHeaderBytes; ; offset += head.batchBytes) {
+      offset = skipZeros(words, offset, words.byteLength)
+      if (words[offset / 4] !== batchMagic) return head.position
+      loadBatchHead(words, offset, head)
+      if (head.batchBytes < batchHeaderBytes) return 0
+    }
+  })
 }
 
 /** The position of the batch that begins at an offset of a log segment, if one does. */
