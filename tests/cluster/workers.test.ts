@@ -46,7 +46,7 @@ test('a cluster whose nodes have two workers', { skip: missingEtcd }, async (t) 
     return redis
   }
   const workerPorts = [first, second].flatMap(({ ports }) => [ports.redisWorker, ports.redisWorker + 1])
-  const servers = [...workerPorts, third.ports.redis].map(redisAt)
+  const servers = [...workerPorts, third.ports.redisWorker].map(redisAt)
   const keys = Array.from({ length: 30 }, (_, i) => `redis:${i}`)
   const workload = new Workload()
   workload.urls = cluster.nodes.map(({ url }) => url)
@@ -71,14 +71,14 @@ test('a cluster whose nodes have two workers', { skip: missingEtcd }, async (t) 
       const slots = await servers[4].cluster('SLOTS')
       const ports = slots.map(([, , ...nodes]) => nodes.map(([, port]) => port).sort((a, b) => a - b))
       const holders = (worker: number): number[] =>
-        [workerPorts[worker], workerPorts[2 + worker], third.ports.redis].sort((a, b) => a - b)
+        [workerPorts[worker], workerPorts[2 + worker], third.ports.redisWorker].sort((a, b) => a - b)
       assert.deepEqual(ports, [0, 1, 0, 1].map(holders))
       return true
     })
   })
 
   await t.test('messages and scripts reach every worker once, and settings those of one node', async () => {
-    const listeners = [...workerPorts, third.ports.redis].map(redisAt)
+    const listeners = [...workerPorts, third.ports.redisWorker].map(redisAt)
     const heard = listeners.map((): string[] => [])
     for (const [index, listener] of listeners.entries())
       await listener.on('message', (_, text) => heard[index].push(text)).subscribe('news')

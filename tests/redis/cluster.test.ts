@@ -51,10 +51,9 @@ test('a cluster of three nodes', { skip: missing('redis-cli') || missingEtcd }, 
     const cluster = track(new Cluster([{ host: '127.0.0.1', port: nodes[0].port }], { maxRedirections: 600 }))
     await Promise.all(keys.map((key) => cluster.sadd(`{${key}}set`, 'before')))
     const [[, , [, leaderPort]]] = await plain[0].cluster('SLOTS')
-    const [victim] = nodes.splice(
-      nodes.findIndex(({ port }) => port === leaderPort),
-      1,
-    )
+    const leaderIndex = nodes.findIndex(({ run }) => run.ports.redisWorker === leaderPort)
+    assert.notEqual(leaderIndex, -1)
+    const [victim] = nodes.splice(leaderIndex, 1)
     await victim.run.kill()
     // A survivor that forwards a write before it has seen the leader's connection close cannot know the outcome.
     // That can happen once on each of them.
