@@ -65,6 +65,8 @@ const replicaTargetMin = shardCountMax
 const openings = { node: 'lane 1', worker: 'worker 1', replica: 'read 1', shared: 'shared 1' }
 const retryMs = 25
 const handshakeMsMax = 2000
+/** How long a lane to a server waits while its first attempt has not failed. Nothing repeats the commands of such a lane. */
+const firstDialMsMax = 5000
 const lineCharsMax = 64
 /**
  * The interval between checks of a lane's remote node. The lane is closed when two consecutive checks find that the
@@ -148,7 +150,7 @@ export class ClusterPlacement implements Placement {
     this.#giveUp(pending, waitMs)
     const lastSlot = this.slots.lastSlotOf(shardOf(target))
     // Open the lane in a microtask, because the caller is in the middle of a command.
-    void Promise.resolve().then(() => this.#open(pending, target, lastSlot))
+    void Promise.resolve().then(() => this.#open(pending, target, lastSlot, waitMs))
     return pending
   }
 
@@ -160,7 +162,10 @@ export class ClusterPlacement implements Placement {
     })
   }
 
-  async #open(pending: PendingConnection, target: number, lastSlot: number): Promise<void> {
+  async #open(pending: PendingConnection, target: number, lastSlot: number, waitMs: number): Promise<void> {
+    const endMs = this.#clock.monotonic() + waitMs
+    let isPatient = target < wholeServer && waitMs < firstDialMsMax
+    if (isPatient) this.#giveUp(pending, firstDialMsMax)
     while (pending.isPending) {
       // The slot map has changed since the waiting commands were routed, so they must be routed again.
       if (lastSlot !== this.slots.lastSlotOf(shardOf(target))) return pending.close(new NotRun())
@@ -172,7 +177,10 @@ export class ClusterPlacement implements Placement {
       }
       const node = this.#serverOf(target)
       if (node !== undefined) await this.#dial(pending, node, Math.max(target, wholeServer), lastSlot)
-      if (pending.isPending) await this.#clock.sleep(retryMs)
+      if (!pending.isPending) return
+      if (isPatient) this.#giveUp(pending, Math.max(0, endMs - this.#clock.monotonic()))
+      isPatient = false
+      await this.#clock.sleep(retryMs)
     }
   }
 

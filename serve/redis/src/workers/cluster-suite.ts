@@ -47,6 +47,7 @@ export class TestCluster {
   readonly levels: AckLevel[] = []
   /** How long a server takes to accept a new lane. */
   acceptMs = 0
+  refusesLanes = false
   readonly #slots = SlotMap.even(2)
   readonly #random = new Random(1)
   readonly #errors: unknown[] = []
@@ -178,6 +179,7 @@ export class TestCluster {
         map: () => ({ self: name, slots, nodes: nodes(), shards, isCutOff: this.#cutOff.has(name) }),
         openStream: async (node) => {
           if (this.acceptMs > 0) await clock.sleep(this.acceptMs)
+          if (this.refusesLanes) throw new Error('refused')
           return network.connect(this.nodes[node].peer)
         },
         isCutOff: () => this.#cutOff.has(name),

@@ -275,6 +275,22 @@ test('a command for all workers waits for one that is slow to accept its lane', 
   assert.match(await ask(other, 'CONFIG GET slowlog-max-len'), / 77$/)
 })
 
+test('a node that is slow to accept its lane is counted and gets messages, and one that refuses is soon left out', async (t) => {
+  const cluster = await TestCluster.start(t)
+  const [publisher, listener, counter] = [
+    await cluster.connect('a'),
+    await cluster.connect('b'),
+    await cluster.connect('c'),
+  ]
+  await ask(listener, 'SUBSCRIBE news')
+  cluster.acceptMs = 1500
+  assert.equal(await ask(publisher, 'PUBLISH news hello; PUBSUB NUMSUB news', 2000), ':1 *2 news :1')
+  assert.match(replies(listener), /message news hello$/)
+  cluster.acceptMs = 0
+  cluster.refusesLanes = true
+  assert.equal(await ask(counter, 'PUBSUB NUMSUB news', 1200), '*2 news :0')
+})
+
 test('CLUSTER and MOVED name the current leader', async (t) => {
   const cluster = await TestCluster.start(t)
   const client = await cluster.connect('b')

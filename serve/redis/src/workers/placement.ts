@@ -29,7 +29,7 @@ export interface Placement {
   servers(): readonly number[]
   /**
    * Opens a connection to a target, which may be used at once. It closes with `NotRun` if the target is unreachable for
-   * `waitMs`.
+   * `waitMs`. A server that is only slow to answer gets longer.
    */
   connect(target: number, waitMs: number): LaneConnection
   /** If another worker of this node has a replica of the shard, returns its target, for eventually consistent reads. */
