@@ -68,3 +68,12 @@ test('keys and values have the documented forms', () => {
   ])
     assert.throws(() => fromTyped(codecOf(name), typed), { code: 'codecs.cannot_encode' })
 })
+
+test('a date must be in the calendar, and a refused tag names its form', () => {
+  const typed = (json: object) => new Uint8Array(fromReadable(structured(), JSON.stringify(json)))
+  for (const $date of ['2028-02-29', '2027-01-31T23:30:00-05:00', '2027-03-01 00:30Z', '-000001-12-31T00:00:00.000Z'])
+    assert.deepEqual(typed({ $date }), stored('structured', new Date($date)))
+  for (const $date of ['2027-02-29', '2027-04-31T10:00:00Z', '2027-02-30 10:00+01:00', '2027-01-05 10:00:00'])
+    assert.throws(() => typed({ $date }), /\$date with a day of the calendar.*"2027-01-05T10:00:00Z"/, $date)
+  assert.throws(() => typed({ $bigint: 7 }), /\$bigint with digits in quotes/)
+})

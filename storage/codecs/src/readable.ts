@@ -16,6 +16,13 @@ const tagged = /"\$(?:date|bigint|number|bytes|buffer|map|set|undefined|object|e
 const base64 = /^(?:[A-Za-z0-9+/]*)={0,2}$/
 const decimal = /^[-+]?(\d+(\.\d*)?|\.\d+)(e[-+]?\d+)?$/i
 const integer = /^([-+]?\d{1,1000})(\.0+)?$/
+const tagForms: Readonly<Record<string, string>> = {
+  $date: 'a day of the calendar, and a zone after any time, such as "2027-01-05T10:00:00Z"',
+  $bigint: 'digits in quotes, such as "7"',
+  $number: '"NaN", "-0", "Infinity" or "-Infinity"',
+  $set: 'an array',
+  $map: 'an array of pairs',
+}
 
 /** The JSON text, on one line, of a stored key or value. Bytes that the codec does not restore become `{"$encoded":…}`. */
 export function toReadable(codec: AnyCodec, stored: Uint8Array): string {
@@ -105,9 +112,7 @@ export function fromTagged(json: unknown): unknown {
   const inner = (json as Members)[tag]
   const text = typeof inner === 'string' ? inner : ''
   if (tag === '$date' && inner === null) return new Date(Number.NaN)
-  // A time without a zone would depend on the machine that reads it.
-  if (tag === '$date' && /^[-+\d]+-\d\d-\d\d([T ].+(Z|[-+]\d\d:?\d\d))?$/.test(text) && !Number.isNaN(Date.parse(text)))
-    return new Date(text)
+  if (tag === '$date' && isDate(text)) return new Date(text)
   if (tag === '$bigint' && /^-?\d+$/.test(text)) return BigInt(text)
   if (tag === '$number' && /^(NaN|-0|-?Infinity)$/.test(text)) return Number(text)
   if (tag === '$bytes') return bytesOf(inner)
@@ -118,7 +123,14 @@ export function fromTagged(json: unknown): unknown {
   if (tag === '$map' && Array.isArray(inner) && inner.every((entry) => Array.isArray(entry) && entry.length === 2))
     return new Map(inner.map(fromTagged) as [unknown, unknown][])
   if (tag === '$object' && typeOf(inner) === 'Object') return mapMembers(inner as Members, fromTagged)
-  throw cannotEncode('structured', `a valid ${tag}`, inner)
+  throw cannotEncode('structured', tag in tagForms ? `a ${tag} with ${tagForms[tag]}` : `a valid ${tag}`, inner)
+}
+
+/** A time without a zone would depend on the machine that reads it, and `Date` alone turns 30 February into a day of March. */
+function isDate(text: string): boolean {
+  const [, day] = /^([-+\d]+-\d\d-\d\d)(?:[T ].+(?:Z|[-+]\d\d:?\d\d))?$/.exec(text) ?? []
+  if (day === undefined || Number.isNaN(Date.parse(text))) return false
+  return new Date(`${day}T00:00:00Z`).getUTCDate() === Number(day.slice(-2))
 }
 
 function holdsJson({ name }: Codec<unknown>): boolean {
