@@ -122,6 +122,8 @@ test('records on a server with two workers, and in its directory', async (t) => 
     await fill(db).finally(() => db.close())
     await check(folder, ['--url', server.listeners.http.url])
     assert.match((await orbit(['keyspaces', '--url', server.url], { folder })).stderr, /http:\/\/ URL/)
+    const { stderr } = await orbit(['put', '--keyspace', 'visits', 'a', '1'], { folder })
+    assert.match(stderr, /in use by another process; connect to its server with --url http:\/\//)
   } finally {
     await server.stop()
   }

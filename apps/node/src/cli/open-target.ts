@@ -290,10 +290,12 @@ function storePath(config: Context['config'], { directory }: Pick<StoreLocation,
 /**
  * Builds the error for a directory that another process has locked. It suggests --url only if the command supports it.
  */
-export function folderInUse(path: string, { command }: Arguments, cause: unknown): Error {
+export function folderInUse(path: string, args: Arguments, cause: unknown): Error {
+  const { command } = args
+  const scheme = command.name === 'keyspaces' || args.typed('keyspace') ? 'http' : 'redis'
   const hasUrl = command.flags.some(({ name }) => name === 'url')
   const wayOut = hasUrl
-    ? 'connect to its server with --url redis://HOST:PORT, or stop it first'
+    ? `connect to its server with --url ${scheme}://HOST:PORT, or stop it first`
     : 'stop that process first'
   const isUnverified = (cause as OrbitError | undefined)?.details?.unverified === true
   const unlock = isUnverified ? `; if it has already stopped, run: orbit unlock --data ${path}` : ''
