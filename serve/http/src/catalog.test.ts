@@ -62,3 +62,48 @@ test('listing a keyspace reads as many records of a large one as of a small one'
   }
   assert.ok(reads[0] > 52 && reads[0] === reads[1], `${reads}`)
 })
+
+test('the list says how far the build of an index has come', async (t) => {
+  const shards = await openShards(t)
+  const { send } = await serve(t, shards)
+  const batch = shards.stores[0]!.keyspace('users').batch()
+  // The last record is a duplicate, which holds the build in its middle.
+  for (let id = 0; id < 1000; id++) batch.put(`${1000 + id}`, { n: id % 999 })
+  await batch.commit()
+  const users = shards.stores[0]!.keyspace('users', { indexes: { byN: { fields: ['n'], unique: true } } })
+  await assert.rejects(users.index('byN').ready(), { code: 'store.not_unique' })
+  const [{ isBuilt, scanned, failure }] = (await send('GET /v1/keyspaces')).json.keyspaces[0].indexes
+  assert.ok(!isBuilt && scanned > 0 && scanned < 1000, `${scanned}`)
+  assert.match(failure, /unique index byN/)
+})
+
+test('a user sees only the keyspaces and histories of their rights, and is told what a write would answer', async (t) => {
+  const shards = await openShards(t)
+  const { send, access } = await serve(t, shards)
+  const names = ['hidden', 'read', 'written']
+  for (const name of names) await shards.stores[0]!.keyspace(name).put('k', 1)
+  const rules = ['on', '>pw', '+@all', '%R~keyspace:read:*', '~keyspace:written:*', '~k']
+  await access.update((users) => users.set('clerk', rules))
+  const ask = (line: string, body?: object) => send(line, body, { authorization: `Basic ${btoa('clerk:pw')}` })
+  const listed: { name: string }[] = (await ask('GET /v1/keyspaces')).json.keyspaces
+  assert.deepEqual(
+    listed.map(({ name }) => name),
+    ['read', 'written'],
+  )
+  const found = []
+  for (const name of names) {
+    const on = { key: 'k', keyspace: { ...keyspace, name } }
+    const put = await ask('POST /v1/batch', { operations: [{ op: 'put', value: '2', ...on }] })
+    found.push([
+      (await ask(`GET /v1/keyspaces?name=${name}`)).status,
+      (await ask(`GET /v1/history/k?keyspace=${name}&keyCodec=utf8`)).status,
+      (await ask('POST /v1/rights', { checks: [{ command: 'set', write: true, ...on }] })).json.allowed[0],
+      (put.json.error ?? put.json.results[0].error)?.status ?? 200,
+    ])
+  }
+  assert.deepEqual(found, [
+    [403, 403, false, 403],
+    [200, 200, false, 403],
+    [200, 200, true, 200],
+  ])
+})
