@@ -154,6 +154,8 @@ export async function runJourneys(t: TestContext, url: string, redisPort: number
     await page.getByLabel('Prefix').fill('zenith')
     await listed('["zenith",56]', '["zenith",60]')
     await page.getByLabel('Order').selectOption('byStatus')
+    await page.getByLabel('Prefix').fill('open')
+    await shows('The keys of this index begin with the partition')
     await page.getByLabel('Prefix').fill('["acme", "open"]')
     await listed('["acme",55]', '["acme",19]')
     await click('Next')
@@ -172,6 +174,8 @@ export async function runJourneys(t: TestContext, url: string, redisPort: number
 
   await t.test('every type survives an edit, and markup stays text', async () => {
     await openRecord('issues', ['rich', 1])
+    // A raw U+202E would show the rest of its line backwards.
+    assert.match(await value.inputValue(), /"a\\r\\n\\u202e\\"/)
     await value.fill((await value.inputValue()).replace('"open"', '"closed"'))
     await save()
     assert.deepEqual(await issues.get(['rich', 1]), { ...rich, status: 'closed' })
@@ -193,6 +197,9 @@ export async function runJourneys(t: TestContext, url: string, redisPort: number
     await value.fill('{"email": 1 2}')
     await click('Save')
     await shows('Value is not JSON')
+    await value.fill('{"email": "ada@example.com", "joined": {"$date": "2027-02-30"}}')
+    await click('Save')
+    await shows(/^Value: .*a day of the calendar/)
     await value.fill('{"email": "mine@example.com"}')
     await users.put('ada', { email: 'theirs@example.com' })
     await click('Save')
@@ -339,6 +346,22 @@ export async function runJourneys(t: TestContext, url: string, redisPort: number
     await page.unrouteAll({ behavior: 'wait' })
   })
 
+  await t.test('a slow creation does not take the user back from another page', async () => {
+    await go('keys?create=true')
+    await page.getByLabel('Key', { exact: true }).fill('late')
+    await onNextPut(async (route) => {
+      await follow('Planner')
+      await shows('What decides the size')
+      await route.continue()
+    })
+    const replied = page.waitForResponse(/batch/)
+    await click('Create')
+    await (await replied).finished()
+    await page.waitForResponse(/v1\/status/)
+    assert.match(page.url(), /#\/planner$/)
+    await page.unrouteAll({ behavior: 'wait' })
+  })
+
   await t.test("a call's result goes with its actor, and no internal method is offered", async () => {
     for (const id of ['a', 'b']) await post(`/v1/actors/counter/${id}/increment`, {})
     await go('actors?type=counter&id=a')
@@ -387,9 +410,14 @@ export async function runJourneys(t: TestContext, url: string, redisPort: number
   await t.test('Orders opens a single order', async () => {
     const order = { instrument: 'ACME', clientOrderId: 'first', side: 'buy', price: '10.5', quantity: '7' }
     await post('/v1/orders', order)
+    await page.setViewportSize({ width: 390, height: 600 })
     await follow('Orders')
     await page.getByRole('table', { name: 'Newest open orders' }).getByRole('link').click()
     await Promise.all([fact('Client order id', 'first'), fact('Remaining', '7')])
+    // The link is at the foot of the page, and the order is at its head.
+    const { y } = (await page.getByRole('heading', { name: /^Order \d/ }).boundingBox())!
+    await page.setViewportSize({ width: 1280, height: 860 })
+    assert.ok(y >= 0 && y < 600, `${y}`)
     await assertAccessible(page)
     await page.getByLabel('Order id').fill('999999')
     await click('Open')

@@ -8,6 +8,8 @@ const sequence =
   /[\xc2-\xdf][\x80-\xbf]|(?:\xe0[\xa0-\xbf]|\xed[\x80-\x9f]|[\xe1-\xec\xee\xef][\x80-\xbf])[\x80-\xbf]|(?:\xf0[\x90-\xbf]|[\xf1-\xf3][\x80-\xbf]|\xf4[\x80-\x8f])[\x80-\xbf]{2}/
 const special = new RegExp(`${sequence.source}|[^ -[\\]-~]`, 'g')
 const invisible = /[\p{C}\p{Zl}\p{Zp}]/u
+/** A text field shows line breaks, tabs and the joiner of emoji. */
+const invisibleInText = /(?![\n\t]|\u200d)[\p{C}\p{Zl}\p{Zp}]/gu
 
 export function utf8(text: string): Uint8Array<ArrayBuffer> {
   return new TextEncoder().encode(text)
@@ -31,7 +33,18 @@ export function percentEncode(bytes: Uint8Array): string {
 
 /** Whether a text field would show all of it and return it unchanged. For example, it turns CR into LF. */
 export function isPlainText(bytes: JsonBytes): bytes is string {
-  return typeof bytes === 'string' && !invisible.test(bytes.replace(/[\n\t]|\u200d/g, ''))
+  return typeof bytes === 'string' && bytes.search(invisibleInText) < 0
+}
+
+/** A text for one line, with escapes only if it needs them. */
+export function visibleLine(text: string): string {
+  return isPlainText(text) && !text.includes('\n') ? text : escapeBytes(text)
+}
+
+/** Equal JSON, in which the characters that a text field would hide or act on are escapes. */
+export function visibleJson(json: string): string {
+  const escaped = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
+  return json.replace(invisibleInText, (found) => found.replace(/./gs, escaped))
 }
 
 export function escapeBytes(bytes: JsonBytes | Uint8Array): string {

@@ -2,7 +2,7 @@
 
 import './buffer.ts'
 import { jsonToken, type KeyspaceView } from '@orbitkv/store/stored'
-import { escapeBytes, fromJson, isPlainText, type JsonBytes, unescapeBytes, utf8 } from './bytes.ts'
+import { escapeBytes, fromJson, isPlainText, type JsonBytes, unescapeBytes, utf8, visibleJson } from './bytes.ts'
 import type { Draft } from './drafts.ts'
 
 type Text = Pick<Draft, 'text' | 'isEscaped'>
@@ -37,9 +37,9 @@ export function formOf(view: KeyspaceView): ValueForm {
     return { ...plainForm, bytesOf }
   }
   return {
-    textOf: (value) => ({ text: indented(view.valueText(fromJson(value))), isEscaped: false }),
+    textOf: (value) => ({ text: indented(visibleJson(view.valueText(fromJson(value)))), isEscaped: false }),
     bytesOf: ({ text }) => view.valueFrom(text.trim()),
-    summaryOf: (value) => view.valueText(fromJson(value)).slice(0, summaryCharsMax),
+    summaryOf: (value) => visibleJson(view.valueText(fromJson(value)).slice(0, summaryCharsMax)),
   }
 }
 

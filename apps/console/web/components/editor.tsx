@@ -1,7 +1,7 @@
 /** The editor of one key or record, and the form that creates one. */
 
 import type { ComponentChildren } from 'preact'
-import { useState } from 'preact/hooks'
+import { useRef, useState } from 'preact/hooks'
 import { type ApiError, labelled } from '../api.ts'
 import { fromJson, type JsonBytes, toBase64, toJson } from '../bytes.ts'
 import { type ChangeDraft, type Draft, useDraft } from '../drafts.ts'
@@ -209,6 +209,7 @@ export function Creator({ space: { keyspace, form, note }, initial, keyHint, key
   const draft = stored ?? blank
   const { name = '' } = draft
   const { error, status, act } = useAction()
+  const keyField = useRef<HTMLInputElement>(null)
   const create = (): void => {
     if (name === '') return
     changeDraft(() => draft)
@@ -224,7 +225,8 @@ export function Creator({ space: { keyspace, form, note }, initial, keyHint, key
       changeDraft((now) => {
         if (now?.text !== draft.text || now.name !== name)
           return now && { ...now, known: [...now.known, toBase64(form.bytesOf(draft))] }
-        onCreated(key)
+        // The user may have left the form during a slow save.
+        if (keyField.current?.isConnected) onCreated(key)
         return undefined
       })
     })
@@ -234,6 +236,7 @@ export function Creator({ space: { keyspace, form, note }, initial, keyHint, key
       <label>
         Key
         <input
+          ref={keyField}
           spellcheck={false}
           placeholder={keyHint}
           value={name}

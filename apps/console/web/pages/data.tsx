@@ -3,6 +3,7 @@
 import type { KeyspaceView } from '@orbitkv/store/stored'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { type ApiError, labelled } from '../api.ts'
+import { visibleLine } from '../bytes.ts'
 import { palette } from '../components/chart.tsx'
 import { Creator, Editor, type Space } from '../components/editor.tsx'
 import { Badge, Bar, Card, Empty, Facts, Loaded, Problem, Stats, Table } from '../components/parts.tsx'
@@ -39,7 +40,7 @@ function KeyspaceList({ views }: { views: readonly KeyspaceView[] }) {
     const { name, records, bytes: size, keyCodec, indexes } = view.stored
     return [
       <a key="name" href={link('data', { keyspace: name })}>
-        {name}
+        {visibleLine(name)}
       </a>,
       ...[integer(records), bytes(size), keyCodec, view.valueCodec],
       indexes.map((index) => view.nameOf(index) + (index.isBuilt ? '' : ` (${view.progressOf(index)})`)).join(', '),
@@ -84,7 +85,7 @@ function Keyspace({ view, params }: { view: KeyspaceView; params: Params }) {
     <>
       <section class="card" aria-label="Keyspace">
         <header>
-          <h2 class="name">{name}</h2>
+          <h2 class="name">{visibleLine(name)}</h2>
           <a href={link('data')}>All keyspaces</a>
         </header>
         <div class="columns">
@@ -141,7 +142,8 @@ function Record({ view, params, onChange }: { view: KeyspaceView; params: Params
     try {
       const key = labelled('Key', () => view.keyFromJson(params.key!))
       const aside = <a href={link('data', closed)}>Close</a>
-      return <Editor space={space} name={view.keyText(key) || '""'} keyBytes={key} aside={aside} onChange={onChange} />
+      const name = visibleLine(view.keyText(key)) || '""'
+      return <Editor space={space} name={name} keyBytes={key} aside={aside} onChange={onChange} />
     } catch (error) {
       return <Problem error={error as ApiError} />
     }

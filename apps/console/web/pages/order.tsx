@@ -1,5 +1,6 @@
 /** A single order with its executions, and the ways to find one. */
 
+import { useLayoutEffect } from 'preact/hooks'
 import { api } from '../api.ts'
 import { Badge, Card, Empty, Facts, Loaded, Table } from '../components/parts.tsx'
 import { dateTime, integer } from '../format.ts'
@@ -45,6 +46,10 @@ export function OrderFinder({ instrument, id }: Props) {
 }
 
 export function Order({ instrument, id }: Props) {
+  // An order opens at the head of the page, far above the list that links to it.
+  useLayoutEffect(() => {
+    if (id !== undefined) scrollTo(0, 0)
+  }, [id])
   return (
     <Card title={id === undefined ? 'Your newest open orders' : `Order ${id}`}>
       {id === undefined ? (

@@ -3,7 +3,7 @@
 import type { KeyspaceView, StoredIndex } from '@orbitkv/store/stored'
 import { useState } from 'preact/hooks'
 import { type ApiError, labelled } from '../api.ts'
-import { escapeBytes, fromJson, isPlainText } from '../bytes.ts'
+import { fromJson, visibleLine } from '../bytes.ts'
 import { Empty, Filter, Loaded, Problem, Table } from '../components/parts.tsx'
 import { dateTime } from '../format.ts'
 import { link, type Params, useQuery } from '../hooks.ts'
@@ -61,7 +61,7 @@ export function Records({ view, params, edits }: { view: KeyspaceView; params: P
             <span class="muted">From</span>
             <Filter
               label="From"
-              hint={prefix ? 'next element' : hint}
+              hint={prefix ? 'next part' : hint}
               value={from}
               href={(text) => href({ from: text })}
             />
@@ -86,7 +86,7 @@ export function Records({ view, params, edits }: { view: KeyspaceView; params: P
             page?.entries.length ? (
               <RecordTable view={view} index={index} page={page} params={params} />
             ) : (
-              <Empty>{emptyText(params, isTuple)}</Empty>
+              <Empty>{emptyText(params, isTuple, index !== undefined && isLocal(view, index))}</Empty>
             )
           }
         </Loaded>
@@ -95,9 +95,10 @@ export function Records({ view, params, edits }: { view: KeyspaceView; params: P
   )
 }
 
-function emptyText({ prefix, from, cursor }: Params, isTuple: boolean): string {
+function emptyText({ prefix, from, cursor }: Params, isTuple: boolean, isLocalIndex: boolean): string {
+  const partition = isLocalIndex ? ' The keys of this index begin with the partition.' : ''
   if (prefix && isTuple)
-    return 'No record matches. A prefix matches whole elements; to find the start of a text, use From.'
+    return `No record matches.${partition} A prefix matches whole elements; to find the start of a text, use From.`
   return prefix || from || cursor ? 'No record matches.' : 'There are no records.'
 }
 
@@ -173,8 +174,7 @@ function RecordTable({
 }
 
 function Cell({ text }: { text: string }) {
-  const start = text.slice(0, cellCharsMax)
-  const shown = isPlainText(start) && !start.includes('\n') ? start : escapeBytes(start)
+  const shown = visibleLine(text.slice(0, cellCharsMax))
   return (
     <code class="cell" title={shown}>
       {shown}
@@ -206,8 +206,11 @@ export function keyHintOf({ named: { keyCodec } }: KeyspaceView): string {
         : ''
 }
 
+function isLocal(view: KeyspaceView, index: StoredIndex): boolean {
+  return view.named.keyCodec.startsWith('partitioned') && !view.traitsOf(index).includes('global')
+}
+
 function indexHintOf(view: KeyspaceView, index: StoredIndex): string {
-  const isLocal = view.named.keyCodec.startsWith('partitioned') && !view.traitsOf(index).includes('global')
-  const parts = [...(isLocal ? ['partition'] : []), ...(index.fields ?? ['index key'])]
+  const parts = [...(isLocal(view, index) ? ['partition'] : []), ...(index.fields ?? ['index key'])]
   return parts.length > 1 ? `[${parts.join(', ')}]` : parts[0]
 }
