@@ -12,6 +12,7 @@ import { aged } from './aged/main.ts'
 import { application } from './application/main.ts'
 import { atOnce } from './at-once/main.ts'
 import { backends } from './backends/main.ts'
+import { backup } from './backup/main.ts'
 import { cluster } from './cluster/main.ts'
 import { cold } from './cold/main.ts'
 import { engines } from './engines/main.ts'
@@ -39,6 +40,7 @@ const benches: readonly Bench[] = [
   size,
   start,
   importing,
+  backup,
   redis,
   aged,
   steady,
