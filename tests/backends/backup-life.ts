@@ -2,14 +2,23 @@
  * Random lives of a store and its backups. After each event that changes the target, every listed backup must restore the
  * state that the store showed when it was taken, by its number, time or revision, and the target must verify. The clock
  * jumps in both directions. Old copies, rehearsals, empty stores and wrong keys try the target too, and must leave it unchanged.
- * A backup that succeeds has every write that the backup before it had, unless the operator has given those up.
+ * A backup that succeeds has every write that the backup before it had, unless the operator has given those up. A random life
+ * ends with damage to an object of the target.
  */
 
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import type { TestContext } from 'node:test'
-import { BackupRepository, BackupSchedule, backupConfig, pruneBackups, verifyBackups } from '@orbitkv/backup'
-import { day, hasCode, KiB, Random } from '@orbitkv/base'
+import {
+  BackupRepository,
+  BackupSchedule,
+  backupConfig,
+  Chain,
+  markDamaged,
+  pruneBackups,
+  verifyBackups,
+} from '@orbitkv/backup'
+import { day, hasCode, KiB, OrbitError, Random } from '@orbitkv/base'
 import { openObjects } from '@orbitkv/objects'
 import { type Clock, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { type Backend, convert, open, type RestoreOptions, repairStore, restore, type Store } from 'orbitkv'
@@ -118,6 +127,7 @@ class Life {
       if (random.chance(2)) await this.#run('write')
       if (random.chance(2)) await this.#run('backUp')
     }
+    if (script === undefined) await this.#run('damage')
   }
 
   async #run(event: Event): Promise<void> {
@@ -188,6 +198,36 @@ class Life {
 
   useWrongKey(): Promise<void> {
     return withStore(this.#data, (store) => this.#refused(store, /other_key|not_encrypted/, 'ab'.repeat(32)))
+  }
+
+  /** A restore gives the newest state or fails. The next backup does not build on the object, and so restores again. */
+  async damage(): Promise<void> {
+    await this.#run('write')
+    await this.backUp()
+    const { storeId, state } = this.#taken.at(-1)!
+    const { objects } = this.#vault
+    const { manifests } = await Chain.read(this.#vault, storeId)
+    const key = this.#vault.pieceKey(storeId, this.#more.pick(manifests.flatMap(({ pieces }) => pieces)))
+    const body = Uint8Array.from(await objects.get(key))
+    const how = this.#more.pick(['deleted', 'cut short', 'altered'] as const)
+    this.story.push(`(${how})`)
+    if (how === 'deleted') await objects.delete(key)
+    else if (how === 'cut short') await objects.put(key, body.subarray(0, this.#more.below(body.length)))
+    else {
+      body[this.#more.below(body.length)] ^= 1
+      await objects.put(key, body)
+      await markDamaged(this.#vault, (await verifyBackups(this.#vault, storeId)).damaged)
+    }
+    const assertRestores = async (path: string): Promise<void> => {
+      await restore(this.#target, path, { clock })
+      assert.deepEqual(await withStore(path, stateOf), state)
+    }
+    await assertRestores(`${this.#folder}/damaged`).catch((error: unknown) => {
+      if (!(error instanceof OrbitError) || !/^(backup|objects)\./.test(error.code)) throw error
+    })
+    const { kind } = await withStore(this.#data, (store) => store.backup(this.#target, { kind: 'incremental' }))
+    assert.equal(kind, 'full')
+    await assertRestores(`${this.#folder}/healed`)
   }
 
   async #refused(store: Store, code: string | RegExp, key?: string): Promise<void> {
