@@ -3,6 +3,9 @@
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import { type TestContext, test } from 'node:test'
+import { BackupRepository, Chain, pruneBackups } from '@orbitkv/backup'
+import { FolderObjects } from '@orbitkv/objects'
+import { realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { type OpenOptions, open, restore, type Store, tiersOf } from 'orbitkv'
 import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
 import { temporaryFolder } from '../support/files.ts'
@@ -76,6 +79,59 @@ test('verify finds a damaged or lost copy, which the next backup replaces', asyn
     await backUp('incremental')
     await orbitOk(['backup', 'verify', '--to', target])
   }
+})
+
+test('a backup replaces a copy that has lost its last byte, and counts the cold objects that it copies', async (t) => {
+  const key = 'ab'.repeat(32)
+  const { folder, data, cold, target, options, backUp, read, copies } = await setUp(t, key)
+  const idle = await backUp('incremental')
+  assert.ok(idle.bytesCopied < value.length && idle.bytesTotal > value.length)
+  fs.truncateSync(copies()[0], fs.statSync(copies()[0]).size - 1)
+  const steps: number[][] = []
+  const { bytesCopied } = await withStore(data, options, (store) =>
+    store.backup(target, { key, progress: (...step) => void steps.push(step) }),
+  )
+  fs.rmSync(cold, { recursive: true })
+  await restore(target, `${folder}/restored`, { key })
+  assert.equal(await read(`${folder}/restored`, {}), value)
+  assert.ok(bytesCopied >= value.length)
+  assert.deepEqual(steps.at(-1), [bytesCopied, bytesCopied])
+})
+
+function vaultAt(target: string): BackupRepository {
+  const parts = { clock: realClock, randomUint32: realRandomUint32 }
+  return new BackupRepository({ objects: new FolderObjects(target, { disk: realDisk(), ...parts }), ...parts })
+}
+
+test('the check of a server notices a lost copy', async (t) => {
+  const { target, backUp, copies } = await setUp(t)
+  const vault = vaultAt(target)
+  const chain = await Chain.read(vault, (await backUp('incremental')).storeId)
+  assert.equal(await chain.findUnlisted(vault), undefined)
+  fs.rmSync(copies()[0])
+  assert.match((await chain.findUnlisted(vault)) ?? '', /\/cold\//)
+})
+
+for (const [lost, pattern] of Object.entries({ 'cold copy': 'cold/*', piece: 'data/*' })) {
+  test(`pruning does not rely on a backup that was read back, and whose ${lost} was then cut short`, async (t) => {
+    const { target, backUp } = await setUp(t)
+    await backUp('full')
+    const { storeId } = await backUp('full')
+    const vault = vaultAt(target)
+    const prune = (keepFrom: number) => pruneBackups({ vault, clock: realClock, storeId, keepMs: 0, keepFrom })
+    const [, second, third] = await vault.manifests(storeId)
+    assert.equal((await prune(second.finishedAt)).backupsRemoved, 1)
+    fs.truncateSync(fs.globSync(`${target}/${storeId}/${pattern}`).sort().at(-1)!, 50)
+    assert.equal((await prune(third.finishedAt)).backupsRemoved, 0)
+  })
+}
+
+test('pruning keeps the copies while the newer backups cannot list the cold objects', async (t) => {
+  const { data, target, backUp, copies } = await setUp(t)
+  fs.truncateSync(`${data}/tiers`, 20)
+  const { storeId } = await backUp('full')
+  await pruneBackups({ vault: vaultAt(target), clock: realClock, storeId, keepMs: 0 })
+  assert.equal(copies().length, 1)
 })
 
 test('a backup that cannot read the cold tier fails', async (t) => {

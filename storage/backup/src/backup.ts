@@ -11,7 +11,7 @@
  * kind.
  */
 
-import { day, hasCode, OrbitError, second } from '@orbitkv/base'
+import { day, hasCode, OrbitError, second, total } from '@orbitkv/base'
 import type { HeldColdObject, HeldFile, TieredHold } from '@orbitkv/engine'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock, Disk } from '@orbitkv/runtime'
@@ -19,7 +19,7 @@ import { UpkeepJob } from '@orbitkv/runtime'
 import { markBackedUp } from './backed-up.ts'
 import { assertNotBehind, hasLeft } from './behind.ts'
 import { Chain, type Continuation, continuation, logEndOf } from './chain.ts'
-import { copyColdObjects } from './cold.ts'
+import { copyColdObjects, findUncopied } from './cold.ts'
 import { copyRanges, type FileRange } from './copy.ts'
 import { findDivergence, findLag, joinLags, withFirstChain } from './divergence.ts'
 import { backupErrors } from './errors.ts'
@@ -118,6 +118,7 @@ class Backup {
   #divergence: Divergence | undefined
   #lag: Lag | undefined
   #coldObjects: readonly HeldColdObject[] | undefined = []
+  #coldBytesCopied = 0
 
   constructor(hold: BackupHold, options: BackupOptions) {
     this.#hold = hold
@@ -152,13 +153,14 @@ class Backup {
     const isIdle = kind === 'archive' && how === 'follows' && !this.#hasNewLog(newest)
     if (isIdle) return { manifest: undefined, because: '', chain }
     await this.#begin()
+    const lost = kind === 'incremental' ? await chain.findLoss(vault, chain !== given) : undefined
+    const isSound = kind === 'incremental' && lost === undefined
     // The target may have been emptied since the chain was read. What is added to it then could never be restored.
-    const lostStart = chain === given ? await chain.findLostStart(vault) : undefined
+    const lostStart = chain === given && !isSound ? await chain.findLostStart(vault) : undefined
     if (lostStart !== undefined) {
       if (kind === 'archive') throw backupErrors.lost({ object: lostStart, where: vault.where })
       return this.#make(chain, 'full', 'gap', kind === 'full' ? '' : `${lostStart} is missing or damaged`)
     }
-    const lost = kind === 'incremental' ? await chain.findLoss(vault) : undefined
     const isOld = this.#options.kind === undefined && this.#startedAt - chain.newestFull!.startedAt > chainMsMax
     if (kind === 'full' || lost !== undefined || isOld) {
       this.#kind = 'full'
@@ -198,7 +200,6 @@ class Backup {
     const isLast = kind !== 'archive' || this.#kind !== 'full'
     if (isLast) await this.#release(this.#hold.files.filter((file) => !missing.some((range) => range.file === file)))
     const copied = await this.#copy(missing, sequence, kind === 'archive', isLast)
-    if (kind !== 'archive') await copyColdObjects(this.#hold, this.#coldObjects ?? [], this.#options)
     const end = (): Promise<BackupReport> => this.#end(chain, kind, how, because, sequence, copied)
     return kind === 'archive' ? end() : this.#exclusive(end)
   }
@@ -288,35 +289,41 @@ class Backup {
     for await (const key of vault.objects.list(sequencePrefix(storeId, sequence))) present.add(key)
     // A full backup may be preceded by a short archive. Report progress only for the full copy.
     const progress = isArchive && this.#kind === 'full' ? undefined : this.#options.progress
-    const total = ranges.reduce((sum, { file, from }) => sum + file.bytes - from, 0)
+    const fileBytes = ranges.reduce((sum, { file, from }) => sum + file.bytes - from, 0)
+    const uncopied = await findUncopied(vault, storeId, isArchive ? [] : (this.#coldObjects ?? []))
+    const coldBytes = uncopied.reduce((sum, { object }) => sum + object.bytes, 0)
     const checkRate = new CopyRate(clock, this.#options.bytesPerSecond ?? 0, Number.POSITIVE_INFINITY)
     let done = 0
-    progress?.(0, total)
-    return copyRanges(ranges, {
+    const advance = (bytes: number): void => {
+      done += bytes
+      progress?.(done, fileBytes + coldBytes)
+    }
+    advance(0)
+    const pieces = await copyRanges(ranges, {
       vault,
       disk,
       clock,
       storeId,
       sequence,
-      rate: new CopyRate(clock, this.#bytesPerSecond(total, isArchive), total),
-      totalBytes: total,
+      rate: new CopyRate(clock, this.#bytesPerSecond(fileBytes, isArchive), fileBytes),
+      totalBytes: fileBytes,
       present,
       signal,
-      progress: (bytes) => {
-        done += bytes
-        progress?.(done, total)
-      },
+      progress: advance,
       checkTable: (file) => this.#checkTable(file, checkRate),
       copied: async (file) => {
         if (isLast) await this.#release([file])
       },
     })
+    await copyColdObjects(this.#hold, uncopied, this.#options, advance)
+    this.#coldBytesCopied = coldBytes
+    return pieces
   }
 
-  #bytesPerSecond(total: number, isArchive: boolean): number {
+  #bytesPerSecond(bytes: number, isArchive: boolean): number {
     const { bytesPerSecond = 0, archiveMsMax = Number.POSITIVE_INFINITY } = this.#options
     if (bytesPerSecond === 0 || !isArchive) return bytesPerSecond
-    return Math.max(bytesPerSecond, (total / archiveMsMax) * second)
+    return Math.max(bytesPerSecond, (bytes / archiveMsMax) * second)
   }
 
   #describe(chain: Chain, kind: BackupKind, how: Continuation, sequence: number, pieces: readonly Piece[]): Manifest {
@@ -353,8 +360,11 @@ class Backup {
       ...(Object.keys(settings).length > 0 && { settings }),
       files: files.map(describeFile),
       pieces,
-      bytesCopied: pieces.reduce((sum, piece) => sum + (piece.sequence === sequence ? piece.to - piece.from : 0), 0),
-      bytesTotal: hold.files.reduce((sum, { bytes }) => sum + bytes, 0),
+      bytesCopied: pieces.reduce(
+        (sum, piece) => sum + (piece.sequence === sequence ? piece.to - piece.from : 0),
+        this.#coldBytesCopied,
+      ),
+      bytesTotal: total(hold.files, 'bytes') + total(this.#coldObjects ?? [], 'bytes'),
     }
   }
 }

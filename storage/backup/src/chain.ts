@@ -5,6 +5,7 @@ import { crc32c } from '@orbitkv/bytes'
 import type { FilesHold } from '@orbitkv/engine'
 import { batchHeader, batchHeaderBytes } from '@orbitkv/log'
 import { type Disk, readOrZeros, withFile } from '@orbitkv/runtime'
+import { findLostCopy } from './cold.ts'
 import {
   type BackupKind,
   damageMarkOf,
@@ -56,13 +57,13 @@ export class Chain {
     return new Chain(storeId, isWhole ? manifests : [], sequenceOf(keys.at(-1) ?? '/0'))
   }
 
-  /** The key of a lost object, if any: an unreadable manifest, or a missing piece. */
-  async findLoss(repository: BackupRepository): Promise<string | undefined> {
+  /** The key of a lost object, if any: a missing piece, or an unreadable manifest unless the chain has just been read. */
+  async findLoss(repository: BackupRepository, isJustRead: boolean): Promise<string | undefined> {
     const { storeId } = this
     const manifests = [...this.manifests]
     const { unreadable } = await repository.history(
       storeId,
-      manifests.map((one) => manifestKey(storeId, one.sequence)),
+      isJustRead ? [] : manifests.map((one) => manifestKey(storeId, one.sequence)),
     )
     return (
       unreadable[0]?.key ??
@@ -88,11 +89,12 @@ export class Chain {
     return (
       (await repository.findAbsent(unlisted)) ??
       (uncovered && fileName(uncovered)) ??
-      findLostPiece(
+      (await findLostPiece(
         repository,
         storeId,
         manifests.flatMap((manifest) => manifest.pieces),
-      )
+      )) ??
+      findLostCopy(repository, storeId, manifests)
     )
   }
 
@@ -182,8 +184,17 @@ export async function findLostPiece(
       unseen.delete(key)
     }
   }
-  const short = pieces.find((one) => (sizes?.get(repository.pieceKey(storeId, one)) ?? Infinity) < one.to - one.from)
+  const short = pieces.find((one) =>
+    repository.isCutShort(sizes?.get(repository.pieceKey(storeId, one)), one.to - one.from),
+  )
   return short === undefined ? repository.findAbsent(unseen) : repository.pieceKey(storeId, short)
+}
+
+/** Whether the listing shows every piece and cold copy of a full backup, in its whole length and without a mark of damage. */
+export async function isListedWhole(repository: BackupRepository, full: Manifest): Promise<boolean> {
+  const { storeId, pieces } = full
+  const lost = await findLostPiece(repository, storeId, pieces, new Map())
+  return (lost ?? (await findLostCopy(repository, storeId, [full]))) === undefined
 }
 
 export function continuation(disk: Disk, chain: Chain, hold: FilesHold): Continuation {

@@ -17,6 +17,8 @@ const magic = encodeText('ORBITENC')
 const nonceBytes = 12
 const headBytes = magic.length + nonceBytes
 const tagBytes = 16
+/** How much longer an object is once it is encrypted. */
+export const overheadBytes = headBytes + tagBytes
 /** Bytes processed per turn of the event loop. Small steps also let the allocator reuse memory. */
 const stepBytes = 256 * KiB
 

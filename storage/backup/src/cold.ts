@@ -24,18 +24,52 @@ interface CopyOptions {
   readonly signal?: AbortSignal
 }
 
-/** Copies those of the objects that the target lacks, or has marked as damaged. */
+/** A cold object of which the target lists no sound copy. */
+export interface Uncopied {
+  readonly object: HeldColdObject
+  readonly problem: 'unlisted' | 'short' | 'marked'
+}
+
+export async function findUncopied(
+  vault: BackupRepository,
+  storeId: string,
+  objects: readonly HeldColdObject[],
+): Promise<Uncopied[]> {
+  if (objects.length === 0) return []
+  const sizes = new Map<string, number>()
+  const listed = new Set<string>()
+  for await (const key of vault.objects.list(coldPrefix(storeId), { sizes })) listed.add(key)
+  return objects.flatMap((object): Uncopied[] => {
+    const key = coldKey(storeId, object.id)
+    if (listed.has(damageMarkOf(key))) return [{ object, problem: 'marked' }]
+    if (!listed.has(key)) return [{ object, problem: 'unlisted' }]
+    return vault.isCutShort(sizes.get(key), object.bytes) ? [{ object, problem: 'short' }] : []
+  })
+}
+
+/** The key of a copy that these manifests list, and that is missing, cut short or marked as damaged. */
+export async function findLostCopy(
+  vault: BackupRepository,
+  storeId: string,
+  manifests: readonly Manifest[],
+): Promise<string | undefined> {
+  const copied = coldObjectsOf(manifests).filter(({ isCopied }) => isCopied)
+  for (const { object, problem } of await findUncopied(vault, storeId, copied)) {
+    const key = coldKey(storeId, object.id)
+    if (problem !== 'unlisted' || !(await vault.has(key))) return key
+  }
+  return undefined
+}
+
+/** `onCopied` is told the size of each object. */
 export async function copyColdObjects(
   { storeId, readCold }: TieredHold,
-  objects: readonly HeldColdObject[],
+  uncopied: readonly Uncopied[],
   { vault, clock, bytesPerSecond = 0, signal = new AbortController().signal }: CopyOptions,
+  onCopied: (bytes: number) => void,
 ): Promise<void> {
-  if (objects.length === 0) return
-  const present = new Set(await vault.keys(coldPrefix(storeId)))
-  await forEachConcurrently(objects, bytesPerSecond === 0 ? concurrentObjectsMax : 1, async (object) => {
+  await forEachConcurrently(uncopied, bytesPerSecond === 0 ? concurrentObjectsMax : 1, async ({ object, problem }) => {
     const key = coldKey(storeId, object.id)
-    const isDamaged = present.has(damageMarkOf(key))
-    if (present.has(key) && !isDamaged) return
     if (signal.aborted) throw backupErrors.stopped()
     const startedMs = clock.monotonic()
     const unread = (reason: string, cause?: unknown): Error =>
@@ -47,7 +81,8 @@ export async function copyColdObjects(
     if (!matches(object, bytes)) throw unread('checksum mismatch')
     await vault.writeObject(key, bytes, signal)
     // A write-once bucket keeps the damaged copy, and so its mark.
-    if (isDamaged) await tryDelete(vault.objects, damageMarkOf(key))
+    if (problem === 'marked') await tryDelete(vault.objects, damageMarkOf(key))
+    onCopied(object.bytes)
     const dueMs = startedMs + (bytesPerSecond === 0 ? 0 : (bytes.length / bytesPerSecond) * second)
     while (clock.monotonic() < dueMs && !signal.aborted) await clock.sleep(Math.min(second, dueMs - clock.monotonic()))
   })

@@ -6,7 +6,7 @@
 
 import { OrbitError } from '@orbitkv/base'
 import { tryDelete, tryReplace } from '@orbitkv/objects/write-once'
-import { findLostPiece } from './chain.ts'
+import { isListedWhole } from './chain.ts'
 import { readColdCopy } from './cold.ts'
 import {
   coldKey,
@@ -36,7 +36,7 @@ export async function hasSoundFull(
   for (const mark of (await vault.keys(readMarkPrefix(storeId))).sort().reverse()) {
     const key = manifestKey(storeId, sequenceOf(mark))
     const [full] = sequenceOf(mark) < from ? [] : (await vault.history(storeId, [key])).manifests
-    if (full !== undefined && (await findLostPiece(vault, storeId, full.pieces)) === undefined) return true
+    if (full !== undefined && (await isListedWhole(vault, full))) return true
     await tryDelete(vault.objects, mark)
   }
   for (const full of manifests.filter(({ kind, sequence }) => kind === 'full' && sequence >= from).reverse())
@@ -46,7 +46,7 @@ export async function hasSoundFull(
 
 async function readBack(vault: BackupRepository, full: Manifest, signal?: AbortSignal): Promise<boolean> {
   const { storeId, pieces, coldObjects = [], sequence } = full
-  if ((await findLostPiece(vault, storeId, pieces)) !== undefined) return false
+  if (!(await isListedWhole(vault, full))) return false
   const reads = [
     ...pieces.map((piece) => ({
       key: vault.pieceKey(storeId, piece),

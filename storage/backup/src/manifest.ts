@@ -134,7 +134,7 @@ export interface Manifest {
    * Absent if unknown.
    */
   readonly coldObjects?: readonly BackedUpColdObject[] | undefined
-  /** Bytes copied by this backup. `bytesTotal` is the size of all the store's files. */
+  /** Bytes copied by this backup. `bytesTotal` is the size of all the store's files and, unless it is an archive, its cold objects. */
   readonly bytesCopied: number
   readonly bytesTotal: number
 }

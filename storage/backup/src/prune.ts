@@ -9,8 +9,8 @@
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock } from '@orbitkv/runtime'
-import { findLostPiece } from './chain.ts'
-import { pruneColdCopies } from './cold.ts'
+import { isListedWhole } from './chain.ts'
+import { coldObjectsOf, pruneColdCopies } from './cold.ts'
 import { hasSoundFull } from './evidence.ts'
 import { StoreListing } from './listing.ts'
 import {
@@ -173,16 +173,20 @@ export async function readEnds(
   })
 }
 
-/** The full backups of one store that can replace older ones: they had ended by `keepFrom`, and none of their pieces is missing. */
+/** The full backups of one store that can replace older ones: they had ended by `keepFrom`, and none of their objects is lost. */
 export async function anchorsOf(
   vault: BackupRepository,
   manifests: readonly Manifest[],
   keepFrom: number,
 ): Promise<Manifest[]> {
-  const expired = manifests.filter(({ kind, finishedAt }) => kind === 'full' && finishedAt <= keepFrom)
+  // A store with a damaged tier catalog cannot list its cold objects, so its backups lack the copies that earlier ones have.
+  const hasCopies = coldObjectsOf(manifests).some(({ isCopied }) => isCopied)
+  const expired = manifests.filter(
+    ({ kind, finishedAt, coldObjects }) =>
+      kind === 'full' && finishedAt <= keepFrom && (coldObjects !== undefined || !hasCopies),
+  )
   const anchors: Manifest[] = []
-  for (const full of expired)
-    if ((await findLostPiece(vault, full.storeId, full.pieces)) === undefined) anchors.push(full)
+  for (const full of expired) if (await isListedWhole(vault, full)) anchors.push(full)
   return anchors
 }
 

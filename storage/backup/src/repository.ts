@@ -8,7 +8,7 @@ import { crc32c, decodeText, encodeText } from '@orbitkv/bytes'
 import { type ObjectStore, waitingOutFailures } from '@orbitkv/objects'
 import { tryDelete, tryReplace } from '@orbitkv/objects/write-once'
 import type { Clock, RandomUint32, UpkeepJob } from '@orbitkv/runtime'
-import { Cipher, isEncrypted } from './cipher.ts'
+import { Cipher, isEncrypted, overheadBytes } from './cipher.ts'
 import { backupErrors } from './errors.ts'
 import { type LogPart, parsePart, partsPrefix } from './log-parts.ts'
 import {
@@ -241,6 +241,11 @@ export class BackupRepository {
       if (hasCode(error, 'objects.exists')) throw backupErrors.conflict({ where: this.where, sequence }, error)
       throw error
     }
+  }
+
+  /** Whether an object of this listed size is too short for its contents. A service may list no size. */
+  isCutShort(listedBytes: number | undefined, contentBytes: number): boolean {
+    return listedBytes !== undefined && listedBytes < contentBytes + (this.#cipher === undefined ? 0 : overheadBytes)
   }
 
   pieceKey(storeId: string, piece: Piece): string {

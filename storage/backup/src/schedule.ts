@@ -16,6 +16,7 @@ import { CheckPace } from './check-pace.ts'
 import type { BackupConfig } from './config.ts'
 import { backupErrors } from './errors.ts'
 import type { BackupKind, Manifest } from './manifest.ts'
+import type { RetentionPolicy } from './owner.ts'
 import { type PruneReport, pruneBackups } from './prune.ts'
 import type { BackupRepository } from './repository.ts'
 
@@ -50,7 +51,8 @@ export interface ScheduleOptions {
   readonly settings?: BackupOptions['settings']
   /** Whether no cluster checks the store's clock, and keeps its copies from running beside it. The schedule then guards against both. */
   readonly isStandalone?: boolean
-  readonly claim?: BackupOptions['claim']
+  /** As for a backup. It resolves to the policy that the target has recorded, which takes precedence over `config`. */
+  readonly claim?: ((storeId: string) => Promise<RetentionPolicy>) | undefined
   readonly tell: (event: ScheduleEvent) => void
   /** Told when the store's own log archive has to wait for a backup, and when it has caught up. */
   readonly onWaiting?: (isWaiting: boolean) => void
@@ -283,23 +285,24 @@ export class BackupSchedule {
    * How many chains span the retention period, whatever a clock that has jumped ahead says. The settings give an estimate, until
    * this schedule has run for that long.
    */
-  #chainsMin(): number {
+  #chainsMin(keepMs: number): number {
     const { clock, config } = this.#options
-    const estimate = Math.floor(config.keep / config.fullEvery)
-    const oldest = this.#fullsAtMs.findLastIndex((atMs) => clock.monotonic() - atMs >= config.keep)
+    const estimate = Math.floor(keepMs / config.fullEvery)
+    const oldest = this.#fullsAtMs.findLastIndex((atMs) => clock.monotonic() - atMs >= keepMs)
     if (oldest === -1) return estimate
     this.#fullsAtMs.splice(0, oldest)
     return Math.min(estimate, this.#fullsAtMs.length)
   }
 
   async #prune(storeId: string): Promise<void> {
-    const { vault, clock, config, tell } = this.#options
+    const { vault, clock, config, tell, claim, isStandalone } = this.#options
     const { signal } = this.#stop
     this.#fullsAtMs.push(clock.monotonic())
-    const chainsMin = this.#options.isStandalone ? this.#chainsMin() : 0
     try {
+      const keepMs = (await claim?.(storeId))?.keep ?? config.keep
+      const chainsMin = isStandalone ? this.#chainsMin(keepMs) : 0
       const keepFrom = await this.#options.keepFrom?.()
-      const report = await pruneBackups({ vault, clock, storeId, keepMs: config.keep, keepFrom, chainsMin, signal })
+      const report = await pruneBackups({ vault, clock, storeId, keepMs, keepFrom, chainsMin, signal })
       if (report.backupsRemoved + report.piecesRemoved > 0 || 'backupsRetained' in report)
         tell({ kind: 'pruned', ...report })
     } catch (error) {

@@ -6,10 +6,13 @@ import { day, hour, minute, Random } from '@orbitkv/base'
 import { objectsErrors } from '@orbitkv/objects'
 import { backupConfig } from './config.ts'
 import { assertSameState, Fixture, stateOf } from './fixture-suite.ts'
+import { Ownership } from './owner.ts'
 import type { Moment } from './plan.ts'
 import { pruneBackups } from './prune.ts'
 import { pickStore, restore } from './restore.ts'
-import { BackupSchedule, type ScheduleEvent } from './schedule.ts'
+import { BackupSchedule, type ScheduleEvent, type ScheduleOptions } from './schedule.ts'
+
+type Claim = ScheduleOptions['claim']
 
 async function opened(t: TestContext): Promise<Fixture> {
   const fixture = new Fixture({ random: new Random(1) })
@@ -19,13 +22,13 @@ async function opened(t: TestContext): Promise<Fixture> {
   return fixture
 }
 
-function scheduleOf({ store, disk, clock, vault: own }: Fixture, vault = own, settings = {}) {
+function scheduleOf({ store, disk, clock, vault: own }: Fixture, vault = own, settings = {}, claim?: Claim) {
   const events: ScheduleEvent[] = []
   const config = backupConfig.parse({ bytesPerSecond: 0, ...settings })
   const tell = (event: ScheduleEvent): number => events.push(event)
   return {
     events,
-    schedule: new BackupSchedule({ source: store, vault, disk, clock, config, tell, isStandalone: true }),
+    schedule: new BackupSchedule({ source: store, vault, disk, clock, config, tell, claim, isStandalone: true }),
   }
 }
 
@@ -114,6 +117,28 @@ test('a schedule whose clock jumps ahead by a year prunes by the count of its fu
     kept.map(({ chainNumber }) => chainNumber),
     [2, 3, 4, 5],
   )
+})
+
+test('under such a clock, the count follows the retention period that the target has recorded', async (t) => {
+  const fixture = await opened(t)
+  const claim: Claim = (storeId) => new Ownership(fixture.vault, fixture.clock).claim(storeId, { keep: 4 * hour })
+  const { schedule } = scheduleOf(fixture, fixture.vault, { fullEvery: hour, keep: 2 * hour }, claim)
+  for (const stepMs of [0, hour, hour, hour, 365 * day]) {
+    fixture.clock.stepWall(stepMs)
+    await schedule.request('full')
+  }
+  assert.equal((await fixture.vault.manifests(await pickStore(fixture.vault, undefined))).length, 4)
+})
+
+test('an incremental backup reads each manifest of its chain once, also if it was given the chain', async (t) => {
+  const fixture = await opened(t)
+  await fixture.backUp('full')
+  const { chain } = await fixture.backUp('incremental')
+  const [get, has] = [t.mock.method(fixture.vault.objects, 'get'), t.mock.method(fixture.vault, 'has')]
+  await fixture.backUp('incremental', { chain })
+  assert.deepEqual([get.mock.callCount(), has.mock.callCount()], [2, 0])
+  await fixture.backUp('incremental')
+  assert.deepEqual([get.mock.callCount(), has.mock.callCount()], [2 + 3, 0])
 })
 
 test('a backup whose clock was behind expires no earlier one', async (t) => {

@@ -79,7 +79,7 @@ const backupFields = {
   time: nullable(text('Time of that revision; null for an empty store.')),
   oldestRevision: number('The oldest revision that can be restored from it.'),
   bytesCopied: number('Bytes copied by this backup.'),
-  bytesTotal: number("Size of all the store's files at the time of the backup."),
+  bytesTotal: number("Size of all the store's files and cold objects at the time of the backup."),
 }
 
 export const schemas = {

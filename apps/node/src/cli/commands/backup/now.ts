@@ -1,7 +1,7 @@
 /** `orbit backup now`: backs up a data directory, or asks a running server to back itself up. */
 
 import { access, constants } from 'node:fs/promises'
-import { assertNotBehind, backUp, backupErrors } from '@orbitkv/backup'
+import { assertNotBehind, backUp, backupErrors, Chain } from '@orbitkv/backup'
 import { formatBytes, hasCode } from '@orbitkv/base'
 import { describeBackup, holdShard, type StoreBackup } from '@orbitkv/restore'
 import { realDisk } from '@orbitkv/runtime'
@@ -30,11 +30,15 @@ export async function backUpDirectory(context: Context, repository: Repository):
   let set = sharded?.nodeId
   let claimed: Promise<unknown> | undefined
   const purpose = (await isWritable(path)) ? 'change' : 'read'
+  const chains = new Map<string, Chain>()
   // An old copy may be behind in one shard only, and must write to none.
   if (directory.stores.length > 1) {
     await eachStore(context, directory, purpose, async (store, location) => {
+      const vault = repository.at(location.directory)
+      const chain = await Chain.read(vault, await storeIdOf(store))
+      chains.set(location.directory, chain)
       const hold = await store.holdFiles()
-      await assertNotBehind(repository.at(location.directory), realDisk(), hold).finally(() => hold.release())
+      await assertNotBehind(vault, realDisk(), hold, chain.newest).finally(() => hold.release())
     })
   }
   const stores = await eachStore(context, directory, purpose, async (store, location) => {
@@ -52,6 +56,7 @@ export async function backUpDirectory(context: Context, repository: Repository):
       disk: realDisk(),
       clock,
       claim,
+      chain: chains.get(location.directory),
       kind: args.on('full') ? 'full' : undefined,
       settings: validOptions(storeRecord(config)),
       // Ignore the default rate limit. It protects a server's clients, and this process has none.
