@@ -57,6 +57,21 @@ for (const backend of ['mmap', 'lsm_tree', 'rocksdb'] as const) {
   })
 }
 
+test('a table that has crashed in a compaction, before any write since its opening, still opens', async (t) => {
+  const { folder, path } = setUp(t)
+  const backend = 'lsm_tree'
+  await use(path, 'a', { backend })
+  await use(path, 'b', { backend, compacts: false })
+  fs.cpSync(path, `${folder}/crashed`, { recursive: true })
+  const store = await open(path, { backend, reserveBytes: 0 })
+  await store.compact()
+  await store.close()
+  // The compaction has written its files, and has not yet listed them.
+  for (const file of fs.globSync('{log-00/*.log,table/*.sst}', { cwd: path }))
+    fs.cpSync(`${path}/${file}`, `${folder}/crashed/${file}`, { force: false })
+  assert.deepEqual(await use(`${folder}/crashed`, 'c', { backend }), ['a', 'b', 'c'])
+})
+
 for (const hasLaterLog of [true, false]) {
   test(`a repair finds the data beside an old log and a lost manifest, ${hasLaterLog ? 'with' : 'without'} a later log`, async (t) => {
     const { folder, path } = setUp(t)

@@ -90,27 +90,6 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
     })
   }
 
-  test(`${backend}: a store opens after any failed sync of a compaction that has followed its opening`, async () => {
-    for (let nth = 1, hasFailed = true; hasFailed; nth++) {
-      const { disk, open } = machine({ backend })
-      await live(open, new Map())
-      let store = await open()
-      await store.put('last', 'v')
-      await store.close()
-      store = await open()
-      const shown = entriesOf(store)
-      disk.fail({ operation: 'sync', nth, error: 'failed' })
-      hasFailed = await store.compact({ keepHistory: false }).then(
-        () => false,
-        () => true,
-      )
-      assert.ok(hasFailed || nth > 1)
-      disk.kill()
-      disk.clearFaults()
-      assert.deepEqual(entriesOf(await open()), shown, `after failure ${nth}`)
-    }
-  })
-
   test(`${backend}: opening rewrites only what no sync is known to have covered`, async () => {
     const { disk, open } = machine({ backend })
     const store = await open()

@@ -51,9 +51,9 @@ export function hasStraySegment(disk: Disk, logDirectory: string, position: numb
   const closed = `${logDirectory}/${segmentFileName(segment)}`
   if (positionAt(disk, closed, bytes) !== undefined) return false
   const first = positionAt(disk, `${logDirectory}/${segmentFileName(next)}`, segmentHeaderBytes)
-  if (first !== undefined && first <= position + 1) return false
-  const last = lastPositionIn(disk, closed)
-  return first === undefined ? last <= position : first > last + 1
+  // The store itself starts the following segment before it has a batch for it, and may crash then.
+  if (first === undefined) return next > segment + 1
+  return first > position + 1 && first > lastPositionIn(disk, closed) + 1
 }
 
 function lastPositionIn(disk: Disk, path: string): number {
