@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { openShards, serve } from '@orbitkv/http/suite'
 import type { Call } from '@orbitkv/routing'
-import { connect, tuple } from 'orbitkv/client'
+import { connect, structured, tuple } from 'orbitkv/client'
 import { interceptRequests } from './places.ts'
 
 interface User {
@@ -114,8 +114,9 @@ test('a page over several shards fetches only the values that it returns', async
 
 test('the reads of one turn share a request to a standalone server, whatever their shards', async (t) => {
   const { db } = await start(t, 8)
-  const members = db.keyspace<User, [number, string]>('members', {
-    key: tuple(),
+  const members = db.keyspace('members', {
+    key: tuple<[number, string]>(),
+    value: structured<User>(),
     partitioned: true,
     indexes: { byEmail: { fields: ['email'], unique: true } },
   })
