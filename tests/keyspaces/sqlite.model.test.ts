@@ -1,11 +1,12 @@
 /** Generated programs of schemas, deploys, writes and lists, whose every result is compared with SQLite's. */
 
 import assert from 'node:assert/strict'
-import { test } from 'node:test'
+import { type TestContext, test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
-import { type OrbitDatabase, openDatabase, tuple } from 'orbitkv'
+import { type OrbitDatabase, openDatabase, restore, tuple } from 'orbitkv'
 import * as v from 'valibot'
 import { all } from '../database/places.ts'
+import { temporaryFolder } from '../support/files.ts'
 import { openDatabases, placeNames } from './places.ts'
 import { type ModelIndex, type Query, type Scalar, SqliteModel } from './sqlite-model.ts'
 
@@ -40,11 +41,35 @@ interface Instance {
   readonly rank: number | undefined
 }
 
-async function runProgram(
-  place: Awaited<ReturnType<typeof openDatabases>>,
-  seed: number,
-  partitioned: boolean,
-): Promise<void> {
+interface Place {
+  db: OrbitDatabase
+  other: OrbitDatabase
+  readonly url: string | undefined
+  /** Replaces both databases with one that is restored from their backup. */
+  readonly restore?: () => Promise<void>
+}
+
+async function openRestored(t: TestContext): Promise<Place> {
+  const folder = temporaryFolder(t).path
+  let lives = 0
+  const db = await openDatabase(`${folder}/0`, { durability: 'none' })
+  const place = {
+    db,
+    other: db,
+    url: undefined,
+    async restore() {
+      const [target, path] = [`${folder}/backups-${lives}`, `${folder}/${++lives}`]
+      assert.ok(place.db.isEmbedded)
+      await place.db.store.backup(target)
+      await place.db.close()
+      await restore(target, path)
+      place.db = place.other = await openDatabase(path, { durability: 'none' })
+    },
+  }
+  return place
+}
+
+async function runProgram(place: Place, seed: number, partitioned: boolean): Promise<void> {
   const random = new Random(seed)
   const below = (count: number): number => random.uint32() % count
   const pick = <Item>(items: readonly Item[]): Item => items[below(items.length)]
@@ -186,19 +211,24 @@ async function runProgram(
       const kind = below(20)
       if (step === 0 || kind === 0 || kind === 1) await deploy()
       else if (kind === 2) await finishDeploy()
-      else await (kind < 15 ? write : list)(instance)
+      else if (kind === 3 && place.restore !== undefined) {
+        await place.restore()
+        for (const one of [unaware, ...running])
+          Object.assign(one, { db: place.db, issues: issuesOf(place.db, name, one.indexes, one.rank) })
+      } else await (kind < 15 ? write : list)(instance)
     }
   } finally {
     await Promise.all(running.map(stop))
   }
 }
 
-for (const name of placeNames) {
+for (const name of [...placeNames, 'restored'] as const) {
   test(`${name}: generated programs agree with SQLite`, async (t) => {
-    const place = await openDatabases(t, name)
+    const place = name === 'restored' ? await openRestored(t) : await openDatabases(t, name)
     for (const seed of seedsFor('keyspaces and SQLite', { kept: [], fresh: 4 }))
       await t.test(`seed ${seed}`, () => runProgram(place, seed, false))
     for (const seed of seedsFor('partitions and SQLite', { kept: [], fresh: 3 }))
       await t.test(`partitioned, seed ${seed}`, () => runProgram(place, seed, true))
+    if (name === 'restored') await place.db.close()
   })
 }
