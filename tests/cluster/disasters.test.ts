@@ -58,7 +58,10 @@ test('the page on disasters', { skip: missingEtcd }, async (t) => {
       await run('cluster recover --accept-data-loss --from-copy 0')
     }
     assert.deepEqual(await read(), [true, true])
-    await assert.rejects(client.put('b', 'unsafe', { timeout: 1000 }), { code: 'routing.too_few_copies' })
+    // The client repeats a refused write, and reports a timeout if a repetition is in flight at its deadline.
+    await eventually(() =>
+      assert.rejects(client.put('b', 'unsafe', { timeout: 1000 }), { code: 'routing.too_few_copies' }).then(() => true),
+    )
     const redis = new Redis(blanks.URL, { retryStrategy: null })
     t.after(() => redis.disconnect())
     for (const write of [() => redis.set('b', 'unsafe'), () => redis.mset('a', 'unsafe', 'b', 'unsafe')])
