@@ -156,12 +156,15 @@ for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys
     const ports = servers.map(({ port }) => port)
     // A single Redis refuses a cluster client.
     const names = Object.keys(commandLines).filter((its) => name !== 'redis' || !its.includes('cluster client'))
-    const programs = names.map(
-      (its, i) => new Program(its, /Socket|cluster/.test(its) ? ports : [ports[i % ports.length]]),
-    )
+    const programs: Program[] = []
     const runSome = () =>
       Promise.all(programs.map((program) => program.runUntil((jobs) => jobs === jobsBetweenRestarts)))
     try {
+      // On a small machine, programs that start together keep the nodes from answering each other in time.
+      for (const [i, its] of names.entries()) {
+        programs.push(new Program(its, /Socket|cluster/.test(its) ? ports : [ports[i % ports.length]]))
+        await programs[i].runUntil((jobs) => jobs === 1)
+      }
       await runSome()
       for (const { daemon, port } of servers) {
         console.log(`restarting port ${port} after ${programs.map(({ jobCount }) => jobCount)} jobs`)
@@ -178,6 +181,9 @@ for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys
       }
       for (const program of programs) program.check()
       context.diagnostic(programs.map((program) => `${program.name}: ${program.jobCount} jobs`).join(', '))
+    } catch (error) {
+      for (const { daemon, port } of servers) console.log(`the log of port ${port}:\n${daemon.output}`)
+      throw error
     } finally {
       await Promise.all(programs.map((program) => program.stop()))
     }
