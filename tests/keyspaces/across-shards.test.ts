@@ -81,6 +81,29 @@ test('a write that is refused leaves the others of its turn alone', async (t) =>
   )
 })
 
+test('a write of a shared commit takes only a unique value that it or an earlier write has freed', async (t) => {
+  const { db, users, countOf } = await start(t, 2)
+  const ofFunction = db.keyspace<User>('others', { indexes: { byEmail: { by: (user) => user.email, unique: true } } })
+  const outcomesOf = async (writes: Promise<unknown>[]) =>
+    (await Promise.allSettled(writes)).map((result) => (result.status === 'rejected' ? result.reason.code : 'written'))
+  for (const keyspace of [users, ofFunction]) {
+    const set = (at: number, email: string) =>
+      keyspace
+        .batch()
+        .put(`{a}${at}`, { email: `own${at}` })
+        .put(`{b}${at}`, { email })
+        .commit()
+    for (const [at, email] of ['ann', 'bob', 'ann2'].entries()) await set(at % 2, email)
+    // In either order, the first of these writes finds its value taken, and then so does the second.
+    assert.deepEqual(await outcomesOf([set(0, 'bob'), set(1, 'ann2')]), ['store.not_unique', 'store.not_unique'])
+    countOf('prepare')
+    assert.deepEqual(await outcomesOf([set(0, 'cy'), set(1, 'ann2')]), ['written', 'written'])
+    assert.equal(countOf('prepare'), 1)
+  }
+  const swap = [users.put('{b}0', { email: 'ann2' }), users.put('{b}1', { email: 'cy' })]
+  assert.deepEqual(await outcomesOf(swap), ['store.not_unique', 'store.not_unique'])
+})
+
 test('a page over several shards fetches only the values that it returns', async (t) => {
   const { users, seen } = await start(t, 8)
   const bio = 'x'.repeat(1000)

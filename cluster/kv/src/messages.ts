@@ -91,7 +91,12 @@ export interface Delete extends InKeyspace {
   readonly indexed?: Indexed | undefined
 }
 
-export type Mutation = Put | Delete
+export type Mutation = (Put | Delete) & Placed
+
+interface Placed {
+  /** In a commit that several writes share: the number of the write that this belongs to. Default: 0. */
+  readonly place?: number
+}
 
 /** One of several independent writes. `index` is below 256 and identifies the write within its group. */
 export type KeyWrite = Mutation & { readonly index: number; readonly ifRevision?: number | undefined }
@@ -154,8 +159,8 @@ export type RangeCondition = InIndex & { readonly range: KeyRange; readonly coun
     | { readonly snapshot: Position }
   )
 
-/** No record has this key in a unique index, apart from those that the write replaces. */
-export interface Claim {
+/** No record has this key in a unique index, apart from those that the write, or an earlier one of its commit, replaces. */
+export interface Claim extends Placed {
   readonly keyspace: NamedKeyspace
   readonly index: IndexReference
   readonly claimed: Uint8Array

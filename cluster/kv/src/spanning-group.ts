@@ -8,7 +8,8 @@
  * 1. This shard has the first key of every write. It records each result in the lane's record, in the batch of the decision,
  *    so a write takes effect once.
  * 2. The writes of one key keep their order, and none runs after one that the client will send again (waves.ts).
- * 3. The call fails as a whole only if no write has a result, since its refusal would say that none has run.
+ * 3. A write of a shared commit takes no unique value that only a later one frees, or two writes could swap their values.
+ * 4. The call fails as a whole only if no write has a result, since its refusal would say that none has run.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -91,7 +92,7 @@ export class SpanningGroup {
       // The claims are made anew, because those of two writes may collide.
       const joined = withClaims({
         conditions: parts.flatMap(({ conditions }) => conditions.filter((one) => !('claimed' in one))),
-        mutations: parts.flatMap(({ mutations }) => mutations),
+        mutations: parts.flatMap(({ mutations }, place) => mutations.map((one) => ({ ...one, place }))),
         intent: parts.every(({ intent }) => intent === 'batch') ? 'batch' : 'transaction',
       } as const)
       const value = await this.#host.coordinate(joined, this.#memoryOf(writes))

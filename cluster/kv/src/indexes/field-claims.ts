@@ -50,12 +50,12 @@ export function fieldClaimsOf(owner: ShardOwner, mutations: readonly Mutation[])
   if (!mutations.some((one) => hasUniqueFields(owner, one))) return claims
   const names = new Set<string>()
   for (const mutation of lastPerKey(mutations)) {
-    const { keyspace, key } = mutation
+    const { keyspace, key, place } = mutation
     if (mutation.op !== 'put' || keyspace === undefined) continue
     for (const { record, functions } of indexesOf(owner, keyspace).filter(isUniqueOfFields)) {
       const index = { name: record.name, version: record.version, isPartial: true }
       for (const claimed of functions.keysOf(key, mutation.value)) {
-        const claim = { keyspace, index, claimed, claimant: key }
+        const claim = { keyspace, index, claimed, claimant: key, ...(place && { place }) }
         if (names.size === names.add(`${record.id} ${toLatin1(claimed)}`).size) throw notUnique(owner, claim)
         claims.push(claim)
       }

@@ -26,8 +26,8 @@ import type { Claim, Keyed, Mutation, Write, WriteResult } from '../messages.ts'
 import { findRecord } from '../reads.ts'
 import { findIndex, indexesOf, outdated, validEntries } from './entries.ts'
 
-/** The keys of each write that has claims, by `nameOf`. */
-const writtenKeys = new WeakMap<readonly Mutation[], ReadonlySet<string>>()
+/** For each write that has claims: the `place` of each of its keys, by `nameOf`. */
+const writtenKeys = new WeakMap<readonly Mutation[], ReadonlyMap<string, number>>()
 
 /** Throws unless the mutation can be applied, together with all its index entries. */
 export function checkWritable(owner: ShardOwner, mutation: Mutation): void {
@@ -82,12 +82,13 @@ function claimsOf(mutations: readonly Mutation[]): Claim[] {
   const withEntries = mutations.filter((one) => one.indexed !== undefined)
   // The keys of one record are distinct.
   const holders = withEntries.length > 1 ? new Map<string, boolean>() : undefined
-  for (const { op, keyspace, key, indexed } of lastPerKey(withEntries)) {
+  for (const { op, keyspace, key, indexed, place } of lastPerKey(withEntries)) {
     if (op !== 'put' || keyspace === undefined) continue
     for (const { name, version, before, after } of indexed!.updates.filter(({ unique }) => unique)) {
       const added = new Set(indexed!.replaces === 0 ? after : keysWithout(after, before))
       for (const claimed of after) {
-        const claim = { keyspace, index: { name, version, isPartial: true }, claimed, claimant: key }
+        const index = { name, version, isPartial: true }
+        const claim = { keyspace, index, claimed, claimant: key, ...(place && { place }) }
         const isAdded = added.has(claimed)
         if (isAdded) claims.push(claim)
         if (holders === undefined) continue
@@ -104,9 +105,10 @@ function claimsOf(mutations: readonly Mutation[]): Claim[] {
 export function isUnclaimed(shard: Shard, claim: Claim, mutations: readonly Mutation[]): boolean {
   if (lacksIndex(shard, claim)) return true
   for (const { key } of validEntries(shard, { ...claim, range: entriesWith(claim.claimed) }, 2)) {
-    const written = writtenKeys.get(mutations) ?? new Set(mutations.map(nameOf))
+    const written = writtenKeys.get(mutations) ?? new Map(mutations.map((one) => [nameOf(one), one.place ?? 0]))
     writtenKeys.set(mutations, written)
-    if (!written.has(nameOf({ keyspace: claim.keyspace, key }))) return false
+    const freedAt = written.get(nameOf({ keyspace: claim.keyspace, key }))
+    if (freedAt === undefined || freedAt > (claim.place ?? 0)) return false
   }
   return true
 }
