@@ -19,12 +19,13 @@ import {
 import { nodeErrors } from '@orbitkv/cluster/directory'
 import { partitionedTuple, toReadable } from '@orbitkv/codecs'
 import { cliErrors } from '../../../errors.ts'
-import { escapeBytes, shortText, table, thousands } from '../../../text.ts'
+import { escapeBytes, escapeText, shortText, table, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { Progress } from '../../terminal/progress.ts'
 import { shardName } from './summary.ts'
 
 const pollMs = 250
+const partitionCharsMax = 60
 
 export async function split(context: Context, client: ClusterClient): Promise<{ document: object; lines: string[] }> {
   const { args } = context
@@ -175,13 +176,16 @@ function partitionOf({ hotKey }: ShardLoad): string | undefined {
   return text?.[0] === '[' ? text.slice(1, -1) : undefined
 }
 
+/** `shortText` would double the backslashes, and the text would then be another value's JSON. */
+function shortJson(json: string): string {
+  const chars = [...escapeText(json)]
+  return chars.length > partitionCharsMax ? `${chars.slice(0, partitionCharsMax).join('')}…` : chars.join('')
+}
+
 function hotLine(load: ShardLoad): string {
   const { shard, hotSlot, hotKey } = load
   const partition = partitionOf(load)
-  const name =
-    partition === undefined
-      ? hotKey && `key ${shortText(hotKey.key)}`
-      : `partition ${shortText(Buffer.from(partition))}`
+  const name = partition === undefined ? hotKey && `key ${shortText(hotKey.key)}` : `partition ${shortJson(partition)}`
   const key = name === undefined ? '' : `, mostly on the ${name}`
   return `shard ${shard} has ${Math.round(100 * hotSlot!.share)}% of its load in slot ${hotSlot!.slot}${key}; a slot cannot be split`
 }
