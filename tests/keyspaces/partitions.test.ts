@@ -169,6 +169,24 @@ for (const name of placeNames) {
     }
   })
 
+  test(`${name}: a look-up that no record can match, such as one without its partition, is refused`, async (t) => {
+    const { db } = await openDatabases(t, name)
+    const { issues } = keyspacesOf(db)
+    await issues.put(['acme', 1], issueOf(1))
+    const refusal = { code: 'store.bad_range', message: /a look-up in bySlug needs \[partition, slug\]/ }
+    for (const by of ['s1', ['acme'], ['acme', 's1', 1]]) {
+      await assert.rejects(issues.index('bySlug').get(by), refusal)
+      await assert.rejects(
+        db.transact((tx) => issues.in(tx).index('bySlug').get(by)),
+        refusal,
+      )
+    }
+    const paths = db.keyspace<{ path: string[] }>('paths', { indexes: { byPath: { fields: ['path'] } } })
+    await paths.put('p', { path: ['a', 'b'] })
+    await assert.rejects(paths.index('byPath').get(['a', 'b']), /needs \[path\]/)
+    assert.equal((await paths.index('byPath').get([['a', 'b']]))?.key, 'p')
+  })
+
   test(`${name}: a local unique value has one holder among writes within and across partitions`, async (t) => {
     const { db, other } = await openDatabases(t, name)
     const [one, two] = [db, other].map((client) => keyspacesOf(client).issues)

@@ -156,7 +156,13 @@ export class DeclaredIndex {
     return JSON.stringify([this.#keyspace, this.identity.name, prefix === undefined || toLatin1(this.#encode(prefix))])
   }
 
+  /** Throws `store.bad_range` for a key that no record can have, since "not found" would hide the mistake. */
   exactly(by: IndexKey): EntryRange {
+    const { fields, label } = this.identity
+    if (fields && (Array.isArray(by) ? by.length : 1) !== fields.length + Number(this.isLocal)) {
+      const problem = `a look-up in ${label} needs [${this.isLocal ? 'partition, ' : ''}${fields.join(', ')}]`
+      throw argumentErrors.bad_range({ problem })
+    }
     return entriesWith(this.#encode(by))
   }
 
