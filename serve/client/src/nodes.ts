@@ -40,6 +40,8 @@ export function slotOfKey(key: Bytes): number {
 
 export class Nodes {
   declare home: Link
+  /** Undefined until the first reply of `/v1/cluster`. */
+  declare isStandalone: boolean | undefined
   readonly #seeds: readonly string[]
   readonly #options: LinkOptions
   readonly #probe: (link: Link) => Promise<ClusterReply>
@@ -71,10 +73,6 @@ export class Nodes {
 
   get hasShards(): boolean {
     return this.#cluster === undiscovered || (this.#cluster.slots?.length ?? 0) > 1
-  }
-
-  get isStandalone(): boolean {
-    return this.#cluster !== undiscovered && this.#cluster.self === undefined
   }
 
   /** The index of the slot range that contains a slot. All keys of a range are on one shard. */
@@ -117,6 +115,7 @@ export class Nodes {
     if (cluster.slots?.length !== this.#cluster.slots?.length) this.#aheadMsByRange.clear()
     if (cluster.time !== undefined) this.#aheadMs = cluster.time - clock.now()
     this.#cluster = { ...cluster, nodes }
+    this.isStandalone = cluster.self === undefined
     this.#origins = [...new Set([...this.#seeds, ...nodes.map(({ url }) => url)])]
     this.#probed.clear()
     if (cluster.self !== undefined && !this.#verified.has(cluster.self)) this.#verified.set(cluster.self, source)
