@@ -34,7 +34,7 @@ compare them byte for byte. Commands not listed here return \`ERR unknown comman
 - **Database 0** is shared with the embedded API, which cannot overwrite collections (\`store.key_of_server\`).
 - **Passwords** are never shown, even by \`CONFIG GET\`.
 - **A half-closed connection** has one second to read its remaining replies. A blocked one is closed.
-- **[Workers](operating/server.md#workers) and [clusters](operating/redis-cluster.md)** restrict commands on several keys.
+- **Several shards** have [further differences](redis.md#remaining-differences).
 `
 
 /** Returns the complete page. */
