@@ -22,8 +22,7 @@ test('no table or chart was edited by hand', () => {
 
 test('every table is in a page, and has all of its values', () => {
   const placed = pages.flatMap((page) => Array.from(read(page).matchAll(generatedBlock), ([, name]) => name))
-  // The README repeats one table of docs/performance.md.
-  assert.deepEqual(placed.sort(), ['application', 'origin', 'fleet', ...Object.keys(tables)].sort())
+  assert.deepEqual(placed.sort(), ['origin', 'fleet', ...Object.keys(tables)].sort())
   assert.deepEqual(missing, [])
 })
 
@@ -35,16 +34,16 @@ test('the text around the tables has no figure of its own', () => {
 })
 
 test('a loss is bold, a flawed result is announced, and a missing value is reported', () => {
-  const readme = (ratio: number, changes: Partial<Result> = {}): string => {
+  const page = (ratio: number, changes: Partial<Result> = {}): string => {
     const origin = { command: '', commit: '', date: '', machine: '', peers: {} }
     const rendered = render({ start: { ...origin, values: { 'start | plain | lmdb | ratio': ratio }, ...changes } })
     assert.ok(rendered.missing.includes('start: start | plain | lmdb | ours'))
-    return rendered.files.get('README.md')!
+    return rendered.files.get('docs/performance.md')!
   }
-  assert.match(readme(0.5), /\| \*\*0\.50x\*\* \|/)
-  assert.match(readme(0.999), /\| 1\.0x \|/)
-  assert.doesNotMatch(readme(2), /Do not rely/)
-  assert.match(readme(2, { flaw: 'a trial' }), /Do not rely/)
+  assert.match(page(0.5), /\| \*\*0\.50x\*\* \|/)
+  assert.match(page(0.999), /\| 1\.0x \|/)
+  assert.doesNotMatch(page(2), /Do not rely/)
+  assert.match(page(2, { flaw: 'a trial' }), /Do not rely/)
 })
 
 test('a verdict follows from the recorded value, and a target without one says so', () => {

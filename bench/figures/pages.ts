@@ -16,7 +16,7 @@ import type { Result, Results } from './results.ts'
 import { type RunName, runs } from './runs.ts'
 import { type Bar, type CellsByRun, coldBars, headlines, type Table, tables } from './tables.ts'
 
-export const pages: readonly string[] = ['README.md', 'docs/performance.md', 'docs/scale.md', 'docs/targets.md']
+export const pages: readonly string[] = ['docs/performance.md', 'docs/scale.md', 'docs/targets.md']
 export const generatedBlock: RegExp = /<!--figures:([\w-]+)-->\n.*?<!--\/figures-->/gs
 
 interface Chart {

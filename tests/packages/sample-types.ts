@@ -6,18 +6,7 @@ import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { root } from '../support/files.ts'
 
-const presentGuides = [
-  'cache',
-  'client',
-  'durability',
-  'expiry',
-  'keyspaces',
-  'readers',
-  'records',
-  'sharing',
-  'transactions',
-  'watch',
-]
+const presentGuides = 'client durability expiry keyspaces opening records store tenants transactions watch'.split(' ')
 const importPattern = /^ *import (?:type )?\{([^}]*)\} from '(.*)'$|^import \* .*$/gm
 
 /** Joins the samples of a guide. Each is nested in the one before it, so that it can use or replace its names. */
@@ -25,7 +14,7 @@ function programOf(page: string): string {
   const samples = Array.from(page.matchAll(/^ *```[jt]s\n([\s\S]*?)^ *```$/gm), ([, sample]) => sample)
   const imports = new Map<string, string>()
   // The guide of keyspaces tells its reader to import further codecs.
-  for (const [line, names, from] of [...samples, "import { tuple, u64 } from 'orbitkv'"]
+  for (const [line, names, from] of [...samples, "import { structured, tuple, u64 } from 'orbitkv'"]
     .join('\n')
     .matchAll(importPattern)) {
     if (names === undefined) imports.set(line, line)

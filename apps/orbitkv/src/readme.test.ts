@@ -33,20 +33,6 @@ const pages = [
   'docs/operating/backup.md',
 ]
 
-test("the README's JavaScript samples run, and its actor remembers", async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'orbit-readme-'))
-  t.after(() => rmSync(folder, { recursive: true, force: true }))
-  symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'), 'dir')
-  const samples = readFileSync(join(root, 'README.md'), 'utf8').match(/(?<=^```js\n)[^`]*/gm)!
-  writeFileSync(join(folder, 'example.mjs'), samples.join(''))
-  for (const stdout of ['1\n', '2\n']) {
-    assert.deepEqual(await promisify(execFile)(process.execPath, [...flags, 'example.mjs'], { cwd: folder }), {
-      stdout,
-      stderr: '',
-    })
-  }
-})
-
 for (const page of pages) {
   test(`the example in ${page} prints the documented output`, async () => {
     const text = readFileSync(join(root, page), 'utf8')
