@@ -1,5 +1,5 @@
 /**
- * Changes each thing that running nodes depend on. docs/operating/surroundings.md has the same list.
+ * Changes each thing that running nodes depend on.
  *
  * Either the nodes adapt, or the status and an alert name the cause, and the test runs the remedy. Once the status is
  * healthy, the test kills a leader, writes without it, restarts it, and reads all that was ever written.

@@ -14,7 +14,7 @@ import { backupSettings, type Site } from './site.ts'
 
 /** Once every shard has a leader, the archive interval and the time of an upload bound the loss. */
 export const archiveDelayMs: number = backupSettings.archiveEvery + 1.5 * second
-/** A rate limit may spread an upload over half of the interval, as docs/operating/recovery-reference.md says. */
+/** A rate limit may spread an upload over half of the interval, as docs/operating/backup.md says. */
 const slowArchiveDelayMs = 1.5 * backupSettings.archiveEvery + 200
 const sampleMs = 250
 

@@ -6,7 +6,7 @@
  * 3. What would a restart change?
  *
  * `orbit config check`, the start, a reload and a running server's status all ask `verdictOf`. It writes nothing.
- * tests/verdict compares it with real starts. Manual: docs/operating/surroundings.md
+ * tests/verdict compares it with real starts. Manual: docs/operating/server.md
  */
 
 import type { AccessRegistry } from '@orbitkv/access'

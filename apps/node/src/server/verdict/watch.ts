@@ -1,7 +1,7 @@
 /**
  * The component that keeps the verdict of a running server current. It judges the configuration that a restart would read: the
  * present contents of the file, with the variables and flags of this run. It looks at the files that this configuration
- * names, off the event loop, and reads one only after it has changed. Manual: docs/operating/surroundings.md
+ * names, off the event loop, and reads one only after it has changed. Manual: docs/operating/server.md
  *
  * Every worker judges whether the next start succeeds, because each reports its own health. Worker 0 also reports the warnings.
  */
