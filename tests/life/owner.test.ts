@@ -15,7 +15,7 @@ for (const name of Object.keys(intrusions)) {
   })
 }
 
-for (const seed of seedsFor('life with an owner', { kept: [], fresh: 1 })) {
+for (const seed of seedsFor('life with an owner', { kept: [50057], fresh: 1 })) {
   test(`the target follows its owner through ten steps, seed ${seed}`, async () => {
     const { failure, story } = await simulateOwnedLife(seed)
     if (failure !== undefined) assert.fail(`${story.join('\n')}\n${failure.message}`)

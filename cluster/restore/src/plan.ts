@@ -80,7 +80,15 @@ export async function planStore(
   if (!(path instanceof OrbitError)) return path
   // A shard that a later split created can be skipped. If it is needed after all, `slotsOf` finds slots without an owner.
   if (required.includes(shard) || shard >= serviceShardMin) throw path
+  if (await retryMisses(() => hasEarlierBackup(lineage, shard, moment))) throw path
   return undefined
+}
+
+/** Whether a shard's backups show that it existed at a time. If they do not cover that time, they have a gap. */
+function hasEarlierBackup(lineage: Lineage, shard: number, moment: Moment): boolean {
+  if (moment === undefined || !('time' in moment)) return false
+  const { stores = [] } = lineage.of(shard, moment) ?? {}
+  return stores.some(({ manifests }) => manifests.some(({ finishedAt }) => finishedAt <= moment.time))
 }
 
 /** Resolves to undefined if no backup was made of the point. */

@@ -34,7 +34,8 @@ export async function discover(client: ClusterClient, peers: readonly Address[])
   await metadata.refresh()
   await Promise.all([...peers.map(ask), askAll([...metadata.all('nodes').values()])])
   if (found.size === 0) {
-    const problem = Array.from(failures.values(), reasonOf).at(-1) ?? 'name at least one with --peers'
+    const last = Array.from(failures.values(), reasonOf).at(-1)
+    const problem = last ? `${last}; start the nodes, and run the command again` : 'name at least one with --peers'
     throw clusterErrors.cannot_recover({ reason: `no node answered: ${problem}` })
   }
   await metadata.refresh()
