@@ -14,6 +14,12 @@ for (const backend of backends) {
       live(t, { backend, seed }))
 }
 
+test('the listed time of a full backup restores it, although the backup before was ahead of the clock', (t) => {
+  const ahead = ['setClock', 'write', 'repair', 'backUp'] as const
+  const reset = ['resetTime', 'repair', 'backUp', 'write', 'backUp', 'write', 'backUp'] as const
+  return live(t, { backend: 'mmap', seed: 4, script: [...ahead, ...reset] })
+})
+
 for (const event of ['compact', 'convert', 'repair'] as const) {
   test(`an old copy that has outrun its backups is refused after the event ${event}`, (t) =>
     live(t, { backend: 'mmap', seed: 2, script: ['putBack', 'write', 'write', 'write', 'write', event, 'backUp'] }))

@@ -231,7 +231,8 @@ function nearestBackup(listing: StoreListing, first: Manifest): Manifest | undef
 
 /** Throws `backup.time_ahead` if a restore to this time would leave out writes of a backup that had finished by then. */
 export function assertNotAhead(listing: StoreListing, time: number, where: string): void {
-  const { start = 0, end = -1 } = chainsSince(listing, time).at(-1) ?? {}
+  // A full backup that finished at this very time counts as finished.
+  const { start = 0, end = -1 } = chainsSince(listing, time + 1).at(-1) ?? {}
   const finished = listing
     .select(listing.keys.slice(start, end + 1))
     .manifests.findLast((one) => one.finishedAt <= time)
