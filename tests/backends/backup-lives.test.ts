@@ -5,8 +5,12 @@ import { seedsFor } from '@orbitkv/base'
 import type { Backend } from 'orbitkv'
 import { backends, live } from './backup-life.ts'
 
-/** In these lives, an old copy is backed up, and then a newer copy of the same history. */
-const keptSeeds: Partial<Record<Backend, number[]>> = { mmap: [2722457378, 2537031133, 682615067], btree: [4286676971] }
+const keptSeeds: Partial<Record<Backend, number[]>> = {
+  // In the first three and that of btree, an old copy is backed up, and then a newer copy of the same history. In the others,
+  // a backup's listed time lies within another history.
+  mmap: [2722457378, 2537031133, 682615067, 3907415973, 2997937174, 1053578350],
+  btree: [4286676971],
+}
 
 for (const backend of backends) {
   for (const seed of seedsFor(`backup lives on ${backend}`, { kept: keptSeeds[backend] ?? [], fresh: 1 }))

@@ -197,16 +197,10 @@ function isMistimed(listing: StoreListing, { sequence, end, finishedAt }: Manife
   return end.time > finishedAt || (listing.at(listing.keys.length - 1)?.orderedFrom ?? 0) > sequence
 }
 
-/**
- * The restore point of the backup that a list shows with this time, whatever the clocks were. Undefined if there is none, or if the
- * next backup shows that the time is right, and so may add the writes that were made while this one ran.
- */
+/** The restore point of the backup that a list shows with this time, whatever the clocks were. Undefined if there is none. */
 export function momentOfListed(listing: StoreListing, time: number, where: string): Moment {
   const listed = listedAt(listing, time)
-  if (listed === undefined) return undefined
-  const next = listing.at(listing.keys.findIndex((key) => sequenceOf(key) === listed.sequence) + 1)
-  const isContinued = next?.follows && next.lag?.until !== (listed.currentAt ?? -1) && !isMistimed(listing, listed)
-  return isContinued ? undefined : momentOfBackup(listing, listed.sequence, where)
+  return listed && momentOfBackup(listing, listed.sequence, where)
 }
 
 /** The same for the shards of a directory, whose first names the backup of all. Undefined unless a clock was wrong. */
