@@ -59,9 +59,10 @@ test('the page on disasters', { skip: missingEtcd }, async (t) => {
     }
     assert.deepEqual(await read(), [true, true])
     // The client repeats a refused write, and reports a timeout if a repetition is in flight at its deadline.
-    await eventually(() =>
-      assert.rejects(client.put('b', 'unsafe', { timeout: 1000 }), { code: 'routing.too_few_copies' }).then(() => true),
-    )
+    await eventually(async () => {
+      await assert.rejects(client.put('b', 'unsafe', { timeout: 1000 }), { code: 'routing.too_few_copies' })
+      return true
+    })
     const redis = new Redis(blanks.URL, { retryStrategy: null })
     t.after(() => redis.disconnect())
     for (const write of [() => redis.set('b', 'unsafe'), () => redis.mset('a', 'unsafe', 'b', 'unsafe')])
