@@ -144,3 +144,22 @@ test("records in an application's directory, while it shares it and after it has
     rich,
   )
 })
+
+test('a put keeps the lease of its record, also with a new time to live', async (t) => {
+  const folder = temporaryFolder(t).path
+  const db = await openDatabase(join(folder, 'data'))
+  const lease = await db.leases.grant(600_000)
+  for (const key of ['a', 'b']) await db.keyspace('services').put(key, 1, { lease })
+  await db.close()
+  await orbitOk(['put', '--keyspace', 'services', 'a', '2'], { folder })
+  await orbitOk(['put', '--keyspace', 'services', 'b', '2', '--ttl', '1h'], { folder })
+  const reopened = await openDatabase(join(folder, 'data'))
+  try {
+    const services = reopened.keyspace('services')
+    assert.ok((await services.getEntry('b'))?.expiresAt)
+    await reopened.leases.revoke(lease)
+    assert.deepEqual([await services.get('a'), await services.get('b')], [undefined, undefined])
+  } finally {
+    await reopened.close()
+  }
+})

@@ -49,10 +49,9 @@ export function isInDoubt({ status }: ApiError): boolean {
   return status === 0 || status >= 500
 }
 
-/** Stores a value, or deletes the key if there is none, and resolves to the key's revision. It keeps the expiry unless `ttl` is given. */
+/** Stores a value, or deletes the key if there is none, and resolves to the key's revision. It keeps the lease, and the expiry unless `ttl` is given. */
 export async function write(address: Address, base: Base, value?: Uint8Array, ttl?: number): Promise<number> {
-  const expiry = ttl === undefined ? { keepExpiry: true, lease: 0 } : { ttl }
-  const operation = value === undefined ? { op: 'delete' } : { op: 'put', value: toJson(value), ...expiry }
+  const operation = value === undefined ? { op: 'delete' } : { op: 'put', value: toJson(value), keepExpiry: true, ttl }
   for (let attempt = 1, ifRevision = base.revision; ; attempt++) {
     try {
       return (await run<{ revision?: number }>(address, { ...operation, ifRevision })).revision ?? 0

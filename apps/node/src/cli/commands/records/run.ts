@@ -73,7 +73,7 @@ export function putRecord(context: Context, input: Uint8Array | undefined): Prom
     const value = input === undefined ? form.from('value', args.operand(1) as string) : form.fromInput(input)
     const ttl = args.number('ttl')
     await place.checkUnique?.(view, key, value)
-    const options = { ...(ttl === undefined ? { keepExpiry: true } : { ttl }), ...conditionOf(args) }
+    const options = { keepExpiry: true, ...(ttl !== undefined && { ttl }), ...conditionOf(args) }
     const revision = await place.recordsOf(view, key).put(key, value, options)
     if (json) await output.lines([form.document(key, undefined, { bytes: value.length, revision })])
     else {
