@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import { Redis } from 'ioredis'
 import { connect, tuple, u32, utf8 } from 'orbitkv/client'
-import type { Route } from 'playwright-core'
+import type { Response, Route } from 'playwright-core'
 import { root } from '../support/files.ts'
 import { eventually } from '../support/wait.ts'
 import { assertAccessible, launch, openPage } from './browser.ts'
@@ -172,6 +172,25 @@ export async function runJourneys(t: TestContext, url: string, redisPort: number
     await listed('2', '1')
   })
 
+  await t.test('a first page fetches its records and one more, by key and by an index', async () => {
+    for (const [order, last] of [
+      ['', '["acme",25]'],
+      ['&index=bySlug', '["acme",31]'],
+    ]) {
+      await follow('Planner')
+      const replies: Promise<{ entries: unknown[] }>[] = []
+      const collect = (reply: Response) => reply.url().includes('/v1/kv?') && replies.push(reply.json())
+      page.on('response', collect)
+      await go(`data?keyspace=issues${order}`)
+      await listed('["acme",1]', last)
+      page.off('response', collect)
+      assert.deepEqual(
+        (await Promise.all(replies)).map(({ entries }) => entries.length),
+        [26],
+      )
+    }
+  })
+
   await t.test('every type survives an edit, and markup stays text', async () => {
     await openRecord('issues', ['rich', 1])
     // A raw U+202E would show the rest of its line backwards.
@@ -185,6 +204,40 @@ export async function runJourneys(t: TestContext, url: string, redisPort: number
     await page.getByRole('cell', { name: markup, exact: true }).waitFor()
     assert.equal(await page.locator('main img').count(), 0)
     await assertAccessible(page)
+  })
+
+  await t.test('the table shows every digit of a number, and a field whose name begins with $', async () => {
+    await client.keyspace('imported').put('a', {})
+    await openRecord('imported', 'a')
+    await value.fill('{"$ref": "x", "id": 1234567890123456789, "ids": [1234567890123456789, {"a": ",}"}]}')
+    await save()
+    const table = page.getByRole('table', { name: 'Records' })
+    await table.getByText('$ref').waitFor()
+    assert.deepEqual(await table.locator('th, td').allTextContents(), [
+      ...['Key', '$ref', 'id', 'ids'],
+      ...['a', 'x', '1234567890123456789', '[1234567890123456789,{"a":",}"}]'],
+    ])
+  })
+
+  await t.test('a saved record or key still ends with its lease', async () => {
+    const lease = await client.leases.grant(600_000)
+    await users.put('guest', { email: 'guest@example.com' }, { lease })
+    await client.put('lock', 'held', { lease })
+    await openRecord('users', 'guest')
+    await value.fill('{"email": "visitor@example.com"}')
+    await save()
+    await go('keys?key=lock')
+    await page.getByLabel('Time to live').fill('2h')
+    await value.fill('still held')
+    await save()
+    await client.leases.revoke(lease)
+    assert.deepEqual([await users.get('guest'), await client.get('lock')], [undefined, undefined])
+  })
+
+  await t.test('a history that a browser cannot request is not called empty', async () => {
+    await users.put('.', {})
+    await openRecord('users', '.')
+    await shows('A browser cannot request the history of this key')
   })
 
   await t.test('an edit respects unique indexes, and fails on bad text or a concurrent change', async () => {
@@ -331,6 +384,8 @@ export async function runJourneys(t: TestContext, url: string, redisPort: number
     await client.put('slow', 'first')
     await openKey('slow', 'second')
     await value.fill('typed')
+    await page.getByLabel('Key prefix or pattern').fill('zz')
+    await shows('No key matches')
     answer(false)
     await click('Load')
     assert.equal(await value.inputValue(), 'typed')

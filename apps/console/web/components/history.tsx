@@ -65,7 +65,9 @@ export function History({ address: { key, keyspace }, form, revision, onLoad }: 
       <Loaded query={query}>
         {({ entries }) =>
           entries.length === 0 ? (
-            <Empty>No versions to show.</Empty>
+            <Empty>
+              {isAddressable ? 'No versions to show.' : 'A browser cannot request the history of this key.'}
+            </Empty>
           ) : (
             <Table
               label="Versions"

@@ -1,6 +1,6 @@
 /** The records of a keyspace as a table, by key or by an index. The address holds the order, the range and the page. */
 
-import type { KeyspaceView, StoredIndex } from '@orbitkv/store/stored'
+import { jsonToken, type KeyspaceView, type StoredIndex } from '@orbitkv/store/stored'
 import { useState } from 'preact/hooks'
 import { type ApiError, labelled } from '../api.ts'
 import { fromJson, visibleLine } from '../bytes.ts'
@@ -150,7 +150,7 @@ function RecordTable({
     view.holdsJson ? objectOf(view.valueJson(fromJson(value))) : undefined,
   )
   const leading = index?.fields?.map((path) => path.split('.')[0]) ?? []
-  const found = objects.flatMap((object) => Object.keys(object ?? {}))
+  const found = objects.flatMap((object) => [...(object?.keys() ?? [])])
   const names = [...new Set([...leading, ...found])].slice(0, columnsMax)
   const hasValues = objects.includes(undefined)
   const rows = page.entries.map(({ key, value }, at) => {
@@ -160,7 +160,7 @@ function RecordTable({
       <a key="key" href={link('data', { ...params, key: json, create: undefined })} aria-current={json === params.key}>
         <Cell text={view.keyText(key) || '""'} />
       </a>,
-      ...names.map((name) => object && Object.hasOwn(object, name) && <Cell key={name} text={textOf(object[name])} />),
+      ...names.map((name) => object?.has(name) && <Cell key={name} text={textOf(object.get(name)!)} />),
       ...(hasValues ? [!object && <Cell key="value" text={form.summaryOf(value)} />] : []),
     ]
   })
@@ -182,18 +182,31 @@ function Cell({ text }: { text: string }) {
   )
 }
 
-/** The members of a readable value, if it is a plain object. */
-function objectOf(json: string): Record<string, unknown> | undefined {
-  return /^\{\s*"(?!\$)/.test(json) ? JSON.parse(json) : undefined
+/** The JSON of each member of a readable value, if it is a plain object. Parsing it would round long numbers. */
+function objectOf(json: string): Map<string, string> | undefined {
+  const members = json[0] === '{' ? membersOf(json) : []
+  const isTagged = members.length === 1 && members[0][0][0] === '$'
+  return members.length === 0 || isTagged ? undefined : new Map(members)
 }
 
-function textOf(member: unknown): string {
-  if (typeof member === 'string') return member
-  const [[tag, inner] = [], other] = Object.entries(Object(member))
-  if (other === undefined && tag === '$date') return dateTime(Date.parse(String(inner)))
-  if (other === undefined && (tag === '$bigint' || tag === '$number')) return String(inner)
-  if (other === undefined && (tag === '$set' || tag === '$map')) return JSON.stringify(inner)
-  return JSON.stringify(member)
+function membersOf(object: string): [name: string, json: string][] {
+  const members: string[][] = [[]]
+  let depth = 0
+  for (const token of object.match(jsonToken)!.slice(1, -1)) {
+    if (token === ',' && depth === 0) members.push([])
+    else members.at(-1)!.push(token)
+    if (token === '{' || token === '[') depth++
+    if (token === '}' || token === ']') depth--
+  }
+  return members.flatMap(([name, _colon, ...tokens]) => (name ? [[JSON.parse(name), tokens.join('')]] : []))
+}
+
+function textOf(json: string): string {
+  if (json[0] === '"') return JSON.parse(json)
+  const [[tag, inner] = ['', ''], other] = json.startsWith('{"$') ? membersOf(json) : []
+  if (other !== undefined) return json
+  if (tag === '$date') return dateTime(Date.parse(JSON.parse(inner)))
+  return ['$bigint', '$number', '$set', '$map'].includes(tag) ? textOf(inner) : json
 }
 
 export function keyHintOf({ named: { keyCodec } }: KeyspaceView): string {
