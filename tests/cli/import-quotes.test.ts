@@ -35,6 +35,9 @@ test('a doubt names the line and the flag before anything is stored, even with -
     ['a.csv', ['5\\" pipe', 'Plain'], 3, '--backslash-escapes', ['5" pipe', 'Plain']],
     ['a.tsv', ['"Unclosed', 'Plain'], 3, '--no-quoting'],
     ['a.tsv', ['Plain', '"Heroes"'], 4, '--no-quoting'],
+    ['a.tsv', ['"a ""b"""', 'Plain'], 3, '--no-quoting'],
+    ['a.tsv', ['Plain', '"a ""b"""'], 4, '--quoting', ['Plain', 'a "b"']],
+    ['a.tsv', ['"a\tb"', 'Plain'], 3, '--quoting', ['a\tb', 'Plain']],
     ['a.tsv', ['"Weird', 'Single 12"'], 3, '--no-quoting'],
     ['a.tsv', ['C:\\new', 'Plain'], 3, '--no-quoting'],
     ['a.tsv', ['"two\nlines"', 'C:\\new'], 3, '--quoting', ['two\nlines', 'C:\\new']],
@@ -54,7 +57,7 @@ test('a flag for a late doubt continues the import, or starts it over if the ear
   const rows = Array.from({ length: 25_000 }, (_, row) => `${row + 1}\tName\n`).join('')
   for (const [first, course, meant] of [
     ['Plain', /continuing a\.tsv after record 25,001/, 'Plain'],
-    ['"a ""b"""', /starting a\.tsv over/, '"a ""b"""'],
+    ["Ann\\'s", /starting a\.tsv over/, "Ann's"],
   ] as const) {
     const { said, again, nameOf } = await load(t, 'a.tsv', `id\tname\n0\t${first}\n${rows}last\t\\N\n`)
     assert.match(said, /a\.tsv:25003:1/)

@@ -190,7 +190,7 @@ export class CsvParser implements Parser<Cells> {
       return `${(escape ?? '\\"').trim()} may be a backslash escape`
     if (delimiter !== '\t' || isBare) return undefined
     if (cells.some((cell) => /[\r\n]/.test(cell)) && text.includes('"')) return 'a quoted cell spans several lines'
-    return /(^|\t)"[^"]*"(\t|$)/.test(text) ? 'the quotes around a cell may be a part of its text' : undefined
+    return text.includes('"') ? 'the quotes around a cell may be a part of its text' : undefined
   }
 
   #stopped(failure: CsvError | undefined, window: Window): Parsed<Cells> | undefined {
