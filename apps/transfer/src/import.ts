@@ -8,16 +8,20 @@
  *
  * Only a server knows its limit on values. To skip the records above it, an import first sends the largest value of a
  * batch by itself, unless the server has accepted one of that size.
+ *
+ * Only the store knows whether its indexes take a record. Such records are written ahead of their batch's progress record, so that
+ * a refused one is treated like any other invalid record.
  */
 
 import { MiB, raceAbort } from '@orbitkv/base'
 import { compareKeys } from '@orbitkv/bytes'
 import type { Clock } from '@orbitkv/runtime'
 import type { Entry } from './formats/mapping.ts'
+import { isIndexed } from './keyspaces/refusals.ts'
 import { serverValueBytesMax, valueProblem } from './limits.ts'
 import type { ImportCounts } from './progress-record.ts'
 import type { Rejects } from './rejects.ts'
-import type { Target } from './targets/target.ts'
+import type { SiftedReport, Target } from './targets/target.ts'
 
 export const batchEntriesMax = 1000
 export const batchBytesMax = 1 * MiB
@@ -47,7 +51,17 @@ export interface Records<Position extends RecordCount, Fault> {
   more(): Promise<boolean>
 }
 
-export type ImportTarget = Pick<Target, 'valueBytesMax' | 'write' | 'writeIfFits'>
+export interface ImportTarget extends Pick<Target, 'valueBytesMax' | 'write' | 'writeIfFits'> {
+  /** Stores entries of keyspaces with indexes. Unless `goesOn` is set, it may leave out those after a refused one. */
+  writeIndexed?(entries: readonly Entry[], goesOn: boolean): Promise<SiftedReport>
+}
+
+/** An entry that an index may refuse, and the state of the import before it. */
+interface Indexed<Position, Fault> {
+  readonly faultOf: (problem: string) => Fault
+  readonly position: Position
+  readonly expired: number
+}
 
 export interface ImportJob<Position extends RecordCount, Fault extends AnyFault> {
   readonly reader: Records<Position, Fault>
@@ -89,6 +103,7 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
   let acceptedBytes = 0
   /** The entries of the batch whose values are larger than `acceptedBytes`. */
   const untried = new Map<Entry, (problem: string) => Fault>()
+  const indexed = new Map<Entry, Indexed<Position, Fault>>()
   // A server may have stored batches behind the saved progress. Their records would count as replacing themselves.
   const isResumedOnServer = position.records > 0 && target.valueBytesMax === undefined
   const repeatedUpTo = isResumedOnServer ? position.records + batchesInFlightMax * batchEntriesMax : 0
@@ -124,9 +139,40 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
     else if (stored !== undefined && committed.records >= repeatedUpTo) counts.replaced--
   }
 
+  /** Stores the entries that an index may refuse, and takes them out of the batch. A refusal without `rejects` ends the import. */
+  const writeIndexed = async (): Promise<void> => {
+    if (indexed.size === 0) return
+    await Promise.all(inFlight.splice(0))
+    if (failure !== undefined) throw failure
+    const { replaced, refused } = await target.writeIndexed!([...indexed.keys()], rejects !== undefined)
+    if (committed.records >= repeatedUpTo) counts.replaced += replaced
+    let stop: Fault | undefined
+    for (const [entry, before] of indexed) {
+      const problem = refused?.get(entry)
+      if (problem === undefined) continue
+      if (rejects === undefined) {
+        // The next run resumes at the refused record.
+        counts.stored -= batch.splice(batch.indexOf(entry)).length
+        counts.expired = before.expired
+        position = before.position
+        stop = before.faultOf(problem)
+        break
+      }
+      rejects.add(before.faultOf(problem))
+      counts.stored--
+      counts.rejected++
+    }
+    batch = batch.filter((entry) => !indexed.has(entry))
+    indexed.clear()
+    if (stop === undefined) return
+    await drain()
+    throw job.refuse(stop)
+  }
+
   const commit = async (): Promise<void> => {
     if (position.records === committed.records) return
     await rejectOversized()
+    await writeIndexed()
     await rejects?.flush()
     if (failure !== undefined) throw failure
     const entries = batch
@@ -172,7 +218,8 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
         if (entry.expiresAt > 0 && entry.expiresAt <= job.clock.now()) {
           counts.expired++
         } else {
-          if (rejects !== undefined && target.writeIfFits !== undefined && entry.value.length > acceptedBytes)
+          if (isIndexed(entry)) indexed.set(entry, { faultOf: reader.rejecter(), position, expired: counts.expired })
+          else if (rejects !== undefined && target.writeIfFits !== undefined && entry.value.length > acceptedBytes)
             untried.set(entry, reader.rejecter())
           batch.push(entry)
           batchBytes += entry.key.length + entry.value.length
@@ -185,6 +232,7 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
       } else {
         // The rejected records keep their order.
         await rejectOversized()
+        await writeIndexed()
         rejects.add(step)
         counts.rejected++
       }

@@ -1,6 +1,6 @@
 /** Checks an entry against the store's limits before it is written. Used by every import source. */
 
-import { MiB } from '@orbitkv/base'
+import { hasCode, MiB, messageOf } from '@orbitkv/base'
 import { userKeyBytesMax } from '@orbitkv/engine'
 import type { Entry } from './formats/mapping.ts'
 import { isOwnKey } from './targets/target.ts'
@@ -32,4 +32,14 @@ export function valueProblem(bytes: number, bytesMax: number | undefined): strin
 export function serverValueProblem(message: string): string | undefined {
   const sizes = /the value has (\d+) bytes; the limit is (\d+)/.exec(message)
   return sizes === null ? undefined : valueProblem(Number(sizes[1]), Number(sizes[2]))
+}
+
+const refusalCodes = ['store.not_unique', 'store.index_failed', 'http.body_too_large']
+
+/** What is wrong with a record that has caused this error. Any other error is thrown again. */
+export function refusalOf(error: unknown): string {
+  const message = messageOf(error)
+  const problem = refusalCodes.some((code) => hasCode(error, code)) ? message : serverValueProblem(message)
+  if (problem === undefined) throw error
+  return problem
 }

@@ -1,6 +1,6 @@
 /** What a command reads and writes: a data directory, or a server over the Redis protocol. */
 
-export { serverValueProblem } from './limits.ts'
+export { refusalOf } from './limits.ts'
 export * from './targets/folder.ts'
 export * from './targets/resp.ts'
 export * from './targets/server.ts'

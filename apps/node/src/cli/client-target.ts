@@ -6,8 +6,9 @@ import {
   isHiddenKey,
   isOwnKey,
   pageEntriesMax,
+  refusalOf,
   type ScanRange,
-  serverValueProblem,
+  type SiftedReport,
   type Target,
   type TargetKeyspace,
   type WriteReport,
@@ -125,11 +126,21 @@ export class ClientTarget implements Target {
     try {
       return { replaced: await this.#write([entry]) }
     } catch (error) {
-      const { message } = error as Error
-      const problem = hasCode(error, 'http.body_too_large') ? message : serverValueProblem(message)
-      if (problem === undefined) throw error
-      return { problem }
+      return { problem: refusalOf(error) }
     }
+  }
+
+  async writeAlone(entries: Entries): Promise<SiftedReport> {
+    const results = await this.#send(this.#putsOf(entries))
+    const refused = new Map<Entries[number], string>()
+    let replaced = 0
+    for (const [at, entry] of entries.entries()) {
+      const [before, put] = results.slice(2 * at, 2 * at + 2)
+      const error = put.error ?? before.error
+      if (error !== undefined) refused.set(entry, refusalOf(new ServerError(error)))
+      else if (before.entry) replaced++
+    }
+    return { replaced, refused }
   }
 
   stats(): Promise<Readonly<Record<string, unknown>>> {
@@ -152,7 +163,12 @@ export class ClientTarget implements Target {
 
   /** Resolves to the number of entries that replaced a value. */
   async #write(entries: Entries): Promise<number> {
-    const operations = entries.flatMap(({ key, value, expiresAt }) => {
+    return (await this.#batch(this.#putsOf(entries))).filter(({ entry }) => entry).length
+  }
+
+  /** For each entry, a get that shows whether it replaces a value, and its put. */
+  #putsOf(entries: Entries): object[] {
+    return entries.flatMap(({ key, value, expiresAt }) => {
       const keyed = { keyspace: this.keyspace, key: toJson(key) }
       const ttl = expiresAt === 0 ? undefined : Math.max(1, Math.ceil(expiresAt - this.#clock.now()))
       return [
@@ -160,16 +176,20 @@ export class ClientTarget implements Target {
         { op: 'put', ...keyed, value: toJson(value), ttl },
       ]
     })
-    return (await this.#batch(operations)).filter(({ entry }) => entry).length
   }
 
   async #batch(operations: readonly object[]): Promise<JsonResult[]> {
+    const results = await this.#send(operations)
+    for (const { error } of results) if (error !== undefined) throw new ServerError(error)
+    return results
+  }
+
+  async #send(operations: readonly object[]): Promise<JsonResult[]> {
     const { results } = await this.client.api.write<{ results: JsonResult[] }>({
       method: 'POST',
       path: '/v1/batch',
       body: { operations },
     })
-    for (const { error } of results) if (error !== undefined) throw new ServerError(error)
     return results
   }
 }

@@ -3,8 +3,9 @@
 import { total } from '@orbitkv/base'
 import type { Entry } from '../formats/mapping.ts'
 import type { ImportTarget } from '../import.ts'
-import { isOwnKey, type Target, type WriteReport } from '../targets/target.ts'
+import { isOwnKey, type SiftedReport, type Target, type WriteReport } from '../targets/target.ts'
 import type { IndexDefinition, KeyspaceDefinition } from './definition.ts'
+import { writeSifted } from './refusals.ts'
 
 export interface Keyspaces {
   /** All in the order of their names, or only the one with this name. */
@@ -60,6 +61,16 @@ export class DatabaseWriter implements ImportTarget {
     const [reports] = await Promise.all([Promise.all(writes), this.#lastWrite])
     if (records.length < entries.length) await this.#database.plain.write(entries.filter(isProgress))
     return { replaced: total(reports, 'replaced') }
+  }
+
+  async writeIndexed(entries: readonly Entry[], goesOn: boolean): Promise<SiftedReport> {
+    const reports: SiftedReport[] = []
+    for (const [keyspace, group] of Map.groupBy(entries, ({ destination }) => destination!.definition))
+      reports.push(await writeSifted(await this.#targetOf(keyspace), keyspace, group, goesOn))
+    return {
+      replaced: total(reports, 'replaced'),
+      refused: new Map(reports.flatMap(({ refused = [] }) => [...refused])),
+    }
   }
 
   /** What the target has under the keys of entries that all go to one place. */

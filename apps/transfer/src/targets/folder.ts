@@ -180,6 +180,10 @@ export class FolderTarget implements Target {
     return { replaced }
   }
 
+  writeAlone(entries: readonly Entry[]): Promise<WriteReport> {
+    return this.write(entries)
+  }
+
   async stats(): Promise<Readonly<Record<string, unknown>>> {
     const stats = this.store.stats()
     return { ...stats, keysLive: countUserKeys(this.store), recordsLive: stats.keysLive }

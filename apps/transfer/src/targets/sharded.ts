@@ -99,6 +99,11 @@ export class ShardedTarget implements Target {
     return written
   }
 
+  async writeAlone(entries: readonly Entry[]): Promise<WriteReport> {
+    await this.#assertUnique(entries)
+    return this.#write(entries)
+  }
+
   async stats(): Promise<Readonly<Record<string, unknown>>> {
     const stats = (await this.all()).map(({ store }) => {
       const own = store.stats()

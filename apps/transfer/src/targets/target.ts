@@ -30,6 +30,11 @@ export interface WriteReport {
   readonly replaced: number
 }
 
+export interface SiftedReport extends WriteReport {
+  /** The entries that were not stored, each with the reason. */
+  readonly refused?: ReadonlyMap<Entry, string>
+}
+
 export interface Target {
   /** The directory or address, for messages. */
   readonly label: string
@@ -57,6 +62,11 @@ export interface Target {
   write(entries: readonly Entry[]): Promise<WriteReport>
   /** For a target without `valueBytesMax`: stores one entry, or says that it is too large. No write may be in flight. */
   writeIfFits?(entry: Entry): Promise<WriteReport | { readonly problem: string }>
+  /**
+   * For a target with keyspaces: like `write`, but no write may be in flight, and a failure does not affect later calls. If it
+   * throws because of an entry, it has stored nothing.
+   */
+  writeAlone?(entries: readonly Entry[]): Promise<SiftedReport>
   stats(): Promise<Readonly<Record<string, unknown>>>
   close(): Promise<void>
 }
