@@ -53,23 +53,29 @@ async function copy(t: TestContext, url: string, ...flags: string[]) {
 }
 
 for (const name of Object.keys(programs) as Name[]) {
-  test(`${name}: a replica is verified only while it has a link to its primary`, needing(name), async (t) => {
-    const primary = await start(t, name, '--repl-diskless-sync-delay', '0')
-    const replica = await start(t, name, '--replicaof', '127.0.0.1', String(primary.port))
-    const linkIs = (status: string) =>
-      eventually(async () => textOf(await replica.client.call('INFO')).includes(`link_status:${status}`) || undefined)
-    await linkIs('up')
-    await primary.run(['SET', 'early', 1], ['HSET', 'hash', 'a', 1], ['WAIT', 1, 0])
-    assert.match((await copy(t, replica.url)).said, /^verified: 2 keys compared, .* are equal$/m)
-    await replica.run(['CONFIG', 'SET', 'masterauth', 'outdated'])
-    await primary.run(['CLIENT', 'KILL', 'TYPE', 'replica'], ['SET', 'late', 1])
-    await linkIs('down')
-    const { said, target, again } = await copy(t, replica.url, '--on-error', 'skip')
-    assert.match(said, new RegExp(`later writes of the primary 127.0.0.1:${primary.port}`))
-    assert.doesNotMatch(said, /verified/)
-    assert.match((await again(primary.url, '--replace')).stdout, /^verified: 3 keys/m)
-    assert.equal(textOf(await target.call('GET', 'late')), '1')
-  })
+  test(
+    `${name}: a replica is copied only with a flag, since it may lag even while its link is up`,
+    needing(name),
+    async (t) => {
+      const primary = await start(t, name, '--repl-diskless-sync-delay', '0')
+      const replica = await start(t, name, '--replicaof', '127.0.0.1', String(primary.port))
+      const linkIs = (status: string) =>
+        eventually(async () => textOf(await replica.client.call('INFO')).includes(`link_status:${status}`) || undefined)
+      await linkIs('up')
+      await primary.run(['SET', 'early', 1], ['HSET', 'hash', 'a', 1], ['WAIT', 1, 0])
+      const linked = await copy(t, replica.url, '--on-error', 'skip')
+      assert.match(linked.said, /^2 keys compared; .* has all but what --on-error skip has accepted$/m)
+      assert.match((await linked.again(replica.url, '--replace')).stderr, /import from the primary, or pass --on-error/)
+      await replica.run(['CONFIG', 'SET', 'masterauth', 'outdated'])
+      await primary.run(['CLIENT', 'KILL', 'TYPE', 'replica'], ['SET', 'late', 1])
+      await linkIs('down')
+      const { said, target, again } = await copy(t, replica.url, '--on-error', 'skip')
+      assert.match(said, new RegExp(`any writes of the primary 127.0.0.1:${primary.port}`))
+      assert.doesNotMatch(said, /verified/)
+      assert.match((await again(primary.url, '--replace')).stdout, /^verified: 3 keys/m)
+      assert.equal(textOf(await target.call('GET', 'late')), '1')
+    },
+  )
 
   test(`${name}: a user without channels follows by comparing`, needing(name), async (t) => {
     const source = await start(t, name)

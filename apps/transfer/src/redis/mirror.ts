@@ -496,9 +496,9 @@ export class Mirror {
         counts.repaired -= stored
         counts.removed += stored
       }
-      // A replica that has only just regained its link was compared in its old state.
+      // A replica that has only just been promoted was compared in its old state.
       const after = await survey()
-      this.#survey = { ...after, lostPrimary: after.lostPrimary ?? before.lostPrimary }
+      this.#survey = { ...after, primary: after.primary ?? before.primary }
       return { verified, ...counts, streamGaps, foreignKey, removedKey }
     } finally {
       stage.finish()

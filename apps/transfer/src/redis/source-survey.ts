@@ -13,8 +13,8 @@ export interface SourceSurvey {
   readonly besidesKeys: readonly string[]
   /** Its users besides the default one, if the import may list them. They are settings, and no data. */
   readonly users: number
-  /** If the source is a replica without a link to its primary, the address of that primary. */
-  readonly lostPrimary: string | undefined
+  /** If the source is a replica, the address of its primary. A replica cannot tell how far it lags, even while its link is up. */
+  readonly primary: string | undefined
 }
 
 export const emptySurvey: SourceSurvey = {
@@ -22,7 +22,7 @@ export const emptySurvey: SourceSurvey = {
   expiringHashes: 0,
   besidesKeys: [],
   users: 0,
-  lostPrimary: undefined,
+  primary: undefined,
 }
 
 export async function surveySource(connection: RedisConnection, database: number): Promise<SourceSurvey> {
@@ -30,13 +30,12 @@ export async function surveySource(connection: RedisConnection, database: number
   const keyspace = infoField(info, `db${database}`) ?? ''
   // Redis 7.4 has the first name, and Valkey 9 the second.
   const expiringHashes = Number(/\b(?:subexpiry|keys_with_volatile_items)=(\d+)/.exec(keyspace)?.[1] ?? 0)
-  // The link is also down while a replica receives its first copy.
-  const isCutOff = (infoField(info, 'master_link_status') ?? 'up') !== 'up'
+  const primaryHost = infoField(info, 'master_host')
   return {
     otherDatabases: otherDatabases(info, database),
     expiringHashes,
     ...(await besidesKeys(connection, info)),
-    lostPrimary: isCutOff ? `${infoField(info, 'master_host')}:${infoField(info, 'master_port')}` : undefined,
+    primary: primaryHost && `${primaryHost}:${infoField(info, 'master_port')}`,
   }
 }
 

@@ -155,7 +155,7 @@ async function mayHaveEvicted({ connection }: RedisTarget, isResumed: boolean): 
 
 /** What the target lacks, or has in another form. */
 function omissionsOf({ namesDatabase }: SourceAddress, survey: SourceSurvey, comparison?: Comparison): string[] {
-  const { otherDatabases, expiringHashes, besidesKeys, lostPrimary } = survey
+  const { otherDatabases, expiringHashes, besidesKeys, primary } = survey
   const { removed = 0, pendingLeftOut = 0 } = comparison ?? {}
   const { handedBack = 0, idempotency = 0 } = comparison?.streamGaps ?? {}
   return [
@@ -166,14 +166,15 @@ function omissionsOf({ namesDatabase }: SourceAddress, survey: SourceSurvey, com
     idempotency > 0 && `the idempotency IDs of ${counted(idempotency, 'stream')}`,
     pendingLeftOut > 0 && `the pending state of ${counted(pendingLeftOut, 'deleted stream message')}`,
     removed > 0 && `${counted(removed, 'key')} that this cache may have evicted`,
-    lostPrimary !== undefined && `any later writes of the primary ${lostPrimary}, to which this replica has no link`,
+    primary !== undefined && `any writes of the primary ${primary} that have not reached this replica`,
   ].filter((part) => part !== false)
 }
 
 function refuseOmissions({ args }: Context, { url }: SourceAddress, omissions: readonly string[]): void {
   if (omissions.length === 0 || args.text('on-error') === 'skip') return
   const choose = / in database \d+$/.test(omissions[0]) ? 'end the URL with /0 to copy only that database, or ' : ''
-  const advice = `${choose}pass --on-error skip to accept that`
+  const fromPrimary = omissions.at(-1)!.endsWith('this replica') ? 'import from the primary, or ' : ''
+  const advice = `${choose}${fromPrimary}pass --on-error skip to accept that`
   throw cliErrors.left_out({ what: `the import of ${url}`, parts: omissions.join(', and '), advice })
 }
 
