@@ -30,7 +30,11 @@ async function scan(t: TestContext, localPort: number, masters: number): Promise
   await once(server.listen(0, '127.0.0.1'), 'listening')
   t.after(() => server.close())
   const target = await ServerTarget.connect(`redis://127.0.0.1:${(server.address() as AddressInfo).port}`, realClock)
-  await Array.fromAsync(target.pages({})).finally(() => target.close())
+  try {
+    for await (const page of target.pages({})) assert.deepEqual(page, [])
+  } finally {
+    await target.close()
+  }
 }
 
 test("a worker's own port is refused if other workers have shards", async (t) => {
