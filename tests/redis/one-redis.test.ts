@@ -10,7 +10,7 @@ import { Cluster, Redis } from 'ioredis'
 import type { Command } from '../cluster/simulated-redis.ts'
 import { startServer } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
-import { clientCount, randomSession, type Turn } from './random-sessions.ts'
+import { callAll, clientCount, randomSession, type Turn } from './random-sessions.ts'
 import { missing, startRealRedis } from './servers.ts'
 
 type Client = Redis | Cluster
@@ -57,19 +57,55 @@ async function play(turns: readonly Turn[], connect: () => Client, plain: Redis)
       if (waiting) await eventually(async () => (await plain.info('clients')).includes('blocked_clients:1'))
       const replies = await sendAll(clients[client], pipeline)
       if (waiting) replies.push(await waiting)
-      lines.push(...replies.map((reply, i) => shown(pipeline[i] ?? blocked!, reply)))
+      const queued = pipeline.filter((_, i) => replies[i] === 'QUEUED')
+      lines.push(...replies.map((reply, i) => shown(pipeline[i] ?? blocked!, reply, queued)))
     }
-    for (const key of ['a', 'b', 'c', 'd']) await plain.set(key, 'last').then(() => plain.del(key))
-    await plain.publish('end', 'end')
-    await eventually(() => heard.includes('end end'))
+    // Only the messages of one worker keep their order, so each shard and worker marks its end.
+    const ends = ['a', 'b', 'c', 'd'].map((tag) => `{${tag}}end`)
+    for (const key of ends) await plain.set(key, 'last')
+    await Promise.all([plain, ...clients].map((client) => client.publish('end', 'end')))
+    await eventually(() => ends.every((key) => heard.includes(`__keyspace@0__:${key} set`)))
+    await eventually(() => heard.filter((line) => line === 'end end').length === clientCount + 1)
     return [...lines, ...heard.sort()]
   } finally {
     for (const client of [subscriber, ...clients]) client.disconnect()
   }
 }
 
-function shown(command: Command, reply: unknown): string {
-  return `${command.join(' ')} -> ${JSON.stringify(reply, (_, part) => (part instanceof Error ? part.message : part))}`
+function shown(command: Command, reply: unknown, queued: readonly Command[]): string {
+  return `${command.join(' ')} -> ${JSON.stringify(comparable(command, reply, queued))}`
+}
+
+/**
+ * Both servers refuse these, in other words. Redis cuts a quoted argument at a zero byte, names a pop's other faults before its
+ * negative timeout, and has a second error for a database beyond 32 bits.
+ */
+const hasFreeWording = /\0|^b[lz]mpop -1 |^blmove .* -1$|^(copy|move) .*\d{10}/
+
+/** Leaves out what Redis does not specify: the order of sets and hashes, and the wording of HELP and of a few errors. */
+function comparable(command: Command, reply: unknown, queued: readonly Command[] = []): unknown {
+  const [name, first] = command.map((word) => String(word).toLowerCase())
+  if (reply instanceof Error)
+    return hasFreeWording.test(command.join(' ')) ? reply.message.split(' ')[0] : reply.message
+  if (typeof reply !== 'object' || reply === null) return reply
+  if (!Array.isArray(reply)) return Object.entries(reply).sort()
+  if (name === 'hgetall') return reply.flatMap((field, i) => (i % 2 === 0 ? [[field, reply[i + 1]]] : [])).sort()
+  if (/^(hkeys|hvals|smembers|sdiff|sinter|sunion)$/.test(name)) return reply.toSorted()
+  if (first === 'help' && String(reply[0]).endsWith('Subcommands are:')) return reply[0]
+  const inner =
+    name === 'exec' ? queued : command[1] === callAll ? command.slice(4).map((one) => JSON.parse(`${one}`)) : []
+  return reply.map((part, i) => comparable(inner[i] ?? [], part))
+}
+
+/**
+ * Whether PFCOUNT, XGROUP and XSETID change a key for WATCH is among the differences in docs/redis-compatibility.md. After a number
+ * that overflows, Redis 7.0 refuses the valid numbers of the next SORT.
+ */
+function withoutKnownDifferences(turn: Turn): Turn {
+  const [[name], [next] = []] = turn.pipeline
+  const differs = name === 'WATCH' && /^(pfcount|xgroup|xsetid)$/.test(String(next))
+  const kept = differs ? turn.pipeline.toSpliced(1, 1) : turn.pipeline
+  return { ...turn, pipeline: kept.map((command) => command.map((word) => String(word).replaceAll('1e400', 'nan'))) }
 }
 
 describe('several workers beside Redis', { skip: missing('redis-server') }, () => {
@@ -84,7 +120,7 @@ describe('several workers beside Redis', { skip: missing('redis-server') }, () =
   for (const seed of seedsFor('one Redis', { kept: [1], fresh: 2 })) {
     for (const kind of ['plain', 'cluster']) {
       test(`a ${kind} client gets the replies and messages of Redis, ORBIT_SEED=${seed}`, async (t) => {
-        const turns = randomSession(seed).slice(0, -1)
+        const turns = randomSession(seed).slice(0, -1).map(withoutKnownDifferences)
         const [theirs, shared] = [new Redis(real.port, '127.0.0.1'), new Redis(ours.url)]
         t.after(() => [theirs, shared].map((client) => client.disconnect()))
         const expected = await play(turns, () => theirs.duplicate(), theirs)

@@ -36,6 +36,10 @@ const fillers: Readonly<Record<string, (key: string, member: string, number: num
 /** These show the time, chance or an unspecified order, or are refused with several shards. */
 const incomparable = /^(xinfo|object|keys|p?expiretime|wait|swapdb|pfdebug|pfselftest)/
 
+/** Runs each argument as a command in JSON, and returns their replies. */
+export const callAll =
+  'local r = {} for i, c in ipairs(ARGV) do r[i] = redis.pcall(unpack(cjson.decode(c))) end return r'
+
 const scripts = [
   `local n = math.random(1e6) for _, key in ipairs({'r:a', 'r:b', 'r:c'}) do redis.call('SET', key, n .. redis.call('TIME')[2]) end`,
   `local id = redis.call('INCR', 'id') redis.call('HSET', 'job:' .. id, 'from', KEYS[1])
@@ -93,7 +97,6 @@ export function randomSession(seed: number): Turn[] {
     add(['DEL', ...keys], ['MULTI'], ...filling.flat(), ['EXEC'])
     add(...some(), ['PUBLISH', 'news', group], ...some())
     add(['WATCH', random.pick(keys)], next(), ['MULTI'], ...some(), ['DBSIZE'], ['EXEC'])
-    const callAll = 'local r = {} for i, c in ipairs(ARGV) do r[i] = redis.pcall(unpack(cjson.decode(c))) end return r'
     add(['EVAL', callAll, 1, random.pick(keys), ...some().map((command) => JSON.stringify(command.map(String)))])
     const script = random.pick(scripts)
     const digest = createHash('sha1').update(script).digest('hex')
@@ -126,5 +129,5 @@ function commandsOf(random: Random, group: string): () => Command {
 function isComparable(text: string): boolean {
   if (/^b[lrz]/.test(text)) return / (0\.0?1|-1)( |$)/.test(text) && !/ -?0( |$)|\d{4}/.test(text)
   if (/^p?(expire|setex)| [EP]X/.test(text)) return !/ (\d{1,2}|GT|LT)( |$)/.test(text)
-  return !/ BLOCK |^sort.* (BY|GET) /.test(text) && text.length < 1000
+  return !/ BLOCK |^sort.* (BY|GET) /s.test(text) && text.length < 1000
 }
