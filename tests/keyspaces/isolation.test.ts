@@ -17,6 +17,7 @@ const by = (value: string): string | undefined => value || undefined
 const recordsOf = (db: Database) => db.keyspace('records', { key: utf8, value: utf8, indexes: { byValue: { by } } })
 
 type Step = () => Promise<unknown>
+type ShardRequest = { readonly kind: string; readonly scan?: { readonly fixed?: unknown } }
 
 interface Caller {
   readonly value: string
@@ -65,15 +66,17 @@ function readsOf(t: TestContext, { db, router }: Place): Record<string, Read> {
     for await (const entry of view.range({ gte: y })) found.push(entry.value)
     return countOf(value, found)
   }
-  /** Runs `between` after the first shard's scan, and before the others'. Of a long range, only the scan that fixes its revisions counts. */
-  function betweenShards(isLong: boolean, count: () => Promise<number>, between: Step | undefined): Promise<number> {
+  /** Runs `between` after the first shard's read, and before the others'. */
+  function betweenShards(
+    isRead: (request: ShardRequest) => unknown,
+    count: () => Promise<number>,
+    between: Step | undefined,
+  ): Promise<number> {
     if (router === undefined || between === undefined) return count()
     const call = router.call.bind(router)
     const interrupt = interrupting(between)
     const { mock } = t.mock.method(router, 'call', (...args: Parameters<typeof call>) =>
-      Object(args[2]).kind === 'scan' && (!isLong || Object(args[2]).scan.fixed)
-        ? interrupt(() => call(...args))
-        : call(...args),
+      isRead(args[2] as ShardRequest) ? interrupt(() => call(...args)) : call(...args),
     )
     return count().finally(() => mock.restore())
   }
@@ -94,10 +97,13 @@ function readsOf(t: TestContext, { db, router }: Place): Record<string, Read> {
       return countOf(value, [first, await records.get(y)])
     }),
     'A small `getMany`': plain(async (value, between) => {
-      const restore = router && between && interceptRequests(t, db, interrupting(between))
-      const found = await records.getMany([x, y])
-      restore?.()
-      return countOf(value, found)
+      const count = async (): Promise<number> => countOf(value, await records.getMany([x, y]))
+      // The writes of `between` read their records too, after these two shards have been asked.
+      let asked = 0
+      if (router?.slots.shards.length !== 1)
+        return betweenShards(({ kind }) => kind === 'batch' && asked++ < 2, count, between)
+      const restore = between && interceptRequests(t, db, interrupting(between))
+      return count().finally(restore)
     }),
     'A range': plain(async (value, between) => {
       async function count(): Promise<number> {
@@ -105,11 +111,14 @@ function readsOf(t: TestContext, { db, router }: Place): Record<string, Read> {
         for await (const entry of records.range()) if (found.push(entry.value) === 1) await between?.()
         return countOf(value, found)
       }
-      return router?.slots.shards.length === 1 ? count() : betweenShards(true, count, between)
+      // Of a long range, only the scan that fixes its revisions counts.
+      return router?.slots.shards.length === 1 ? count() : betweenShards(({ scan }) => scan?.fixed, count, between)
     }),
     '`count`': plain(async (value, between) => {
       const count = (): Promise<number> => records.index('byValue').count({ prefix: value })
-      return (await Promise.all([betweenShards(false, count, between), router ?? between?.()]))[0]
+      return (
+        await Promise.all([betweenShards(({ kind }) => kind === 'scan', count, between), router ?? between?.()])
+      )[0]
     }),
     'Reads at a snapshot': plain(async (value, between) => {
       const snapshot = await db.snapshot()
