@@ -325,6 +325,8 @@ export type KeyspaceRequest = { readonly kind: 'keyspace'; readonly keyspace: Na
 
 /** One shard's reply to a `KeyspaceRequest`. */
 export interface KeyspaceState {
+  /** Whether the shard's log has the keyspace. */
+  readonly isStored?: boolean
   readonly valueCodec?: string | undefined
   readonly indexes?: readonly (IndexIdentity & {
     readonly isBuilt: boolean

@@ -19,6 +19,7 @@ import {
   type KvRequest,
   type Lane,
   type LeaseRequest,
+  type NamedKeyspace,
   type Order,
   type Outcome,
   type Page,
@@ -35,6 +36,7 @@ import { formatPosition, formatSession, type Position, parsePosition, partsWith,
 import { mergePages, slotOfKey, slotOfRange, slotOfRead, type Target, targetsOf, withinReply } from './ranges.ts'
 import { type Revisions, takeSnapshot } from './snapshot.ts'
 import { type StoredGrant, slotOfToken } from './tokens.ts'
+import { type CodecWriter, type Describe, lenientWaitMs, valueCodecsOf } from './value-codecs.ts'
 
 export interface SessionOptions extends Pick<CallOptions, 'consistency' | 'acknowledgement' | 'timeoutMs' | 'job'> {
   /** What a read with `session` consistency must include. */
@@ -42,9 +44,6 @@ export interface SessionOptions extends Pick<CallOptions, 'consistency' | 'ackno
   /** The state that reads see, instead of the newest. */
   readonly snapshot?: Position | undefined
 }
-
-/** How long a lenient request waits for a shard that is down. */
-const lenientWaitMs = 200
 
 type TimedTarget = Target & Pick<CallOptions, 'timeoutMs'>
 
@@ -92,7 +91,7 @@ export class KvSession {
           'records' in request
             ? { ...request, records: request.records.filter(({ key }) => map.shardOfKey(key) === target.shard) }
             : request
-        const isRead = own.action === 'check' || (own.action === 'describe' && own.valueCodec === undefined)
+        const isRead = own.action === 'check' || own.action === 'describe'
         return isRead ? this.#read({ ...target, timeoutMs }, own) : this.#callLeader({ ...target, timeoutMs }, own)
       }
       const sendLeniently = (target: Target): Promise<KeyspaceState | undefined> =>
@@ -102,6 +101,20 @@ export class KvSession {
         })
       return Promise.all(targetsOf(map, undefined).map((to) => (isLenient ? sendLeniently(to) : send(to, leftMs))))
     }, this.#options.timeoutMs)
+  }
+
+  /** The value codecs that the shards have recorded for a keyspace. A writer records its own if there is none. */
+  valueCodecs(keyspace: NamedKeyspace, writer?: CodecWriter): Promise<string[]> {
+    const describerOf =
+      (target: Target): Describe =>
+      (consistency, timeoutMs, valueCodec) => {
+        const request = { kind: 'keyspace', action: 'describe', keyspace, ...(valueCodec && { valueCodec }) } as const
+        return this.#call({ ...target, timeoutMs }, request, { consistency, idempotent: true })
+      }
+    return this.#router.withSlotMap(
+      (map, leftMs) => valueCodecsOf(targetsOf(map, undefined).map(describerOf), leftMs, writer),
+      this.#options.timeoutMs,
+    )
   }
 
   /** Runs independent requests of one key each, with one call per shard, in order within each. */

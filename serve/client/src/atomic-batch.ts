@@ -11,7 +11,8 @@ export class AtomicBatch implements BatchBuilder {
   declare readonly '~sealed': 'batch'
   readonly #remote: Remote
   readonly #operations: Operation[] = []
-  readonly #checks = new Set<Promise<void>>()
+  /** The comparisons of codecs on which the commit depends. */
+  readonly checks: ((options: WriteOptions) => unknown)[] = []
   #isCommitted = false
 
   constructor(remote: Remote) {
@@ -42,11 +43,6 @@ export class AtomicBatch implements BatchBuilder {
     return this
   }
 
-  /** Makes the commit depend on the comparison of a codec, if that is still running. */
-  waitFor(checking: Promise<void> | undefined): void {
-    if (checking !== undefined) this.#checks.add(checking)
-  }
-
   async commit(options: WriteOptions = {}): Promise<number> {
     this.#assertOpen()
     checkNames(options, 'commit')
@@ -54,10 +50,10 @@ export class AtomicBatch implements BatchBuilder {
     const operations = withKeptExpiries(this.#operations)
     const remote = this.#remote
     const write = { intent: 'batch', conditions: [], operations } as const
-    if (this.#checks.size === 0) return (await writeAtomically(remote, write, options)).revision
+    if (this.checks.length === 0) return (await writeAtomically(remote, write, options)).revision
     // The batch waits in its turn, so that later writes of its keys do not overtake it.
     const send = async (given: WriteOptions): Promise<number> => {
-      await Promise.all(this.#checks)
+      for (const check of this.checks) await check(given)
       return (await (await remote.transport.loadQueries()).writeIndexed(remote, write, given)).revision
     }
     const hashes = operations.map(({ keyspace, key }) => hashOf(keyspace, key))

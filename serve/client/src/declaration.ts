@@ -1,19 +1,15 @@
 /** What a client has declared of one typed keyspace. The code that uses its indexes is loaded on first use. */
 
-import { checkValueCodec, type KeyspaceDefinition, partitionedCodec } from '@orbitkv/store/typed-rules'
-import type { NamedKeyspace } from './encoding.ts'
-import { describeMsMax } from './limits.ts'
+import { hasCode } from '@orbitkv/base'
+import { checkValueCodec, type KeyspaceDefinition } from '@orbitkv/store/typed-rules'
+import { bytesFrom, type JsonBytes, type NamedKeyspace, toBase64 } from './encoding.ts'
+import { describeMsMin } from './limits.ts'
 import type { Description } from './queries/remote-indexes.ts'
 import type { Remote } from './reader.ts'
-import type { ReadOptions } from './types.ts'
+import type { Bytes, CallOptions, ReadOptions } from './types.ts'
 
-interface Comparison {
-  readonly isWriting: boolean
-  running?: Promise<void> | undefined
-  refusal?: unknown
-  /** The server did not answer, so the next use asks again. */
-  isUnanswered?: true
-}
+/** By the name of a value codec, its running comparison with the stored one, or null once it has passed. */
+type Comparisons = Map<string, Promise<void> | null>
 
 export class Declaration {
   declare readonly remote: Remote
@@ -22,50 +18,46 @@ export class Declaration {
   readonly indexes: Map<string, KeyspaceDefinition<unknown, unknown, string>> = new Map()
   /** Whether a write must first declare an index, or must carry entries. The server maintains a declared index of fields. */
   declare isIndexed: boolean | undefined
-  /** For each value codec, its comparison with the stored one: first for reads, and then for writes. */
-  readonly #codecs = new Map<string, Comparison>()
+  readonly ofWrites: Comparisons = new Map()
+  readonly #ofReads: Comparisons = new Map()
 
   constructor(remote: Remote, keyspace: NamedKeyspace) {
     this.remote = remote
     this.keyspace = keyspace
   }
 
-  /** The request for the description that calls wait for. Those of one partition must not wait for a shard that is down. */
-  get describing(): object {
-    return { action: 'describe', isLenient: this.keyspace.keyCodec === partitionedCodec || undefined }
-  }
-
   /** Asks every shard to describe the keyspace, or to act on its indexes. */
-  async send(request: object, options: ReadOptions): Promise<Description> {
+  send(request: object, options: ReadOptions): Promise<Description> {
     const body = { ...request, keyspace: this.keyspace }
     return this.remote.transport.read({ method: 'POST', path: '/v1/keyspace', body }, options)
   }
 
   /**
-   * Throws `store.value_codec` if the keyspace is known to have another value codec. Until that is known, it returns a promise
-   * to wait for. The server records the codec of the first writer.
+   * Returns a promise unless the codec is known to fit. That fails with `store.value_codec`, or if the stored codec cannot be
+   * found out. A write passes its options, and the server records the codec of the first writer. `key` shows the right to ask.
    */
-  checkCodec(name: string, isWriting: boolean): Promise<void> | undefined {
-    const known = this.#codecs.get(name)
-    if (known?.refusal) throw known.refusal
-    if (known && !known.isUnanswered && (known.isWriting || !isWriting)) return known.running
-    const comparison: Comparison = { isWriting }
-    const request = { ...this.describing, valueCodec: isWriting ? name : undefined }
-    const running = this.send(request, { timeout: describeMsMax })
-      .then(
-        ({ shards }) => {
-          for (const { valueCodec } of shards) checkValueCodec(this.keyspace.name, valueCodec, name)
-        },
-        // One shard may be down, and the program's own calls report an outage of theirs.
-        () => {
-          comparison.isUnanswered = true
-        },
-      )
-      .finally(() => (comparison.running = undefined))
-    running.catch((error) => (comparison.refusal = error))
-    // Calls wait for one attempt only, so that a shard that stays down does not slow the others.
-    if (!known?.isUnanswered) comparison.running = running
-    this.#codecs.set(name, comparison)
-    return comparison.running
+  checkCodec(name: string, key: Bytes, write?: CallOptions): Promise<void> | undefined {
+    const comparisons = write ? this.ofWrites : this.#ofReads
+    const known = comparisons.get(name)
+    if (known !== undefined) return known?.then(() => this.checkCodec(name, key, write))
+    const timeout = Math.max(describeMsMin, this.remote.transport.timeoutOf(write ?? {}))
+    const send = (key?: JsonBytes): Promise<Description> =>
+      this.send({ action: 'describe', valueCodec: write && name, key }, { timeout })
+    const running = send({ base64: toBase64(bytesFrom(key)) })
+      .catch((error) => {
+        // A server of the last release takes no key.
+        if (!hasCode(error, 'http.bad_request')) throw error
+        return send()
+      })
+      .finally(() => comparisons.delete(name))
+      .then(({ shards, isPartial }) => {
+        for (const { valueCodec } of shards) checkValueCodec(this.keyspace.name, valueCodec, name)
+        // The user may not use this key, so its call fails, and the next one asks with its own.
+        if (isPartial) return
+        comparisons.set(name, null)
+        this.#ofReads.set(name, null)
+      })
+    comparisons.set(name, running)
+    return running
   }
 }

@@ -56,6 +56,7 @@ import { Reads, type Remote, type RemoteReader, RemoteSnapshot } from './reader.
 import type {
   BatchBuilder,
   Bytes,
+  CallOptions,
   DeleteOptions,
   Entry,
   PutOptions,
@@ -119,15 +120,16 @@ export class TypedReader<Key, Value>
   }
 
   async get(key: Key, options?: ReadOptions): Promise<Value | undefined> {
-    const bytes = await this.raw.get(this.codecs.key.encode(key), options)
-    const checking = bytes && this.codecChecked()
+    const encoded = this.codecs.key.encode(key)
+    const bytes = await this.raw.get(encoded, options)
+    const checking = bytes && this.codecChecked(encoded)
     if (checking !== undefined) await this.#track(checking)
     return bytes && this.decodeValue(key, bytes)
   }
 
   async getEntry(key: Key, options?: ReadOptions): Promise<KeyspaceEntry<Key, Value> | undefined> {
     const entry = await this.raw.getEntry(this.codecs.key.encode(key), options)
-    const checking = entry && this.codecChecked()
+    const checking = entry && this.codecChecked(entry.key)
     if (checking !== undefined) await this.#track(checking)
     return entry && { ...entry, ...this.decodeEntry(entry) }
   }
@@ -138,7 +140,7 @@ export class TypedReader<Key, Value>
 
   async *range(options: TypedRange<Key> & ReadOptions = {}): AsyncIterable<TypedEntry<Key, Value>> {
     for await (const entry of this.raw.range(this.encodeRange(options))) {
-      const checking = this.codecChecked()
+      const checking = this.codecChecked(entry.key)
       if (checking !== undefined) await this.#track(checking)
       yield this.decodeEntry(entry)
     }
@@ -160,12 +162,16 @@ export class TypedReader<Key, Value>
   }
 
   /** What a call must wait for before it decodes or writes a value, if anything. See `Declaration.checkCodec`. */
-  codecChecked(isWriting = false): Promise<void> | undefined {
-    const checking = this.declaration.checkCodec(this.codecs.value.name, isWriting)
+  codecChecked(key: Bytes, write?: CallOptions): Promise<void> | undefined {
     // The code that adds a schema's defaults is loaded with the queries.
-    return isWriting || !this.codecs.schema || this.loadQueries.loaded
-      ? checking
-      : this.loadQueries().then(() => checking)
+    return write || !this.codecs.schema || this.loadQueries.loaded
+      ? this.declaration.checkCodec(this.codecs.value.name, key, write)
+      : this.loadQueries().then(() => this.codecChecked(key))
+  }
+
+  /** Whether a write needs no comparison of the value codec. */
+  get isChecked(): boolean {
+    return this.declaration.ofWrites.get(this.codecs.value.name) === null
   }
 
   decodeEntry(entry: Entry): TypedEntry<Key, Value> {
@@ -174,7 +180,6 @@ export class TypedReader<Key, Value>
   }
 
   decodeValue(key: Key, bytes: Uint8Array): Value {
-    void this.codecChecked()
     try {
       const { value: codec, schema } = this.codecs
       const value = codec.decode(bytes, 0, bytes.length)
@@ -196,36 +201,31 @@ export class TypedReader<Key, Value>
 export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implements TypedKeyspace<Key, Value, string> {
   readonly #remote: Remote
   readonly #keyspace: NamedKeyspace
-  readonly #raw: RemoteWriter
+  declare readonly raw: RemoteWriter
 
   constructor(remote: Remote, name: string, options: KeyspaceDefinition<Key, Value, string>) {
     checkKeyspace(name, options)
     const keyspace = { name, keyCodec: options.key.name }
-    const raw = new RemoteWriter(remote, { keyspace })
     const known = remote.declarations.get(name)
-    const declaration =
-      known?.keyspace.keyCodec === keyspace.keyCodec && known ? known : new Declaration(remote, keyspace)
+    const declaration = known?.keyspace.keyCodec === keyspace.keyCodec ? known : new Declaration(remote, keyspace)
     for (const index of Object.keys(options.indexes ?? {})) {
       declaration.indexes.set(index, options as never)
       declaration.isIndexed = true
     }
     // A handle with a wrong key codec must not displace the indexes of the right one.
     if (!known?.indexes.size || declaration.indexes.size > 0) remote.declarations.set(name, declaration)
-    super(declaration, options, raw)
+    super(declaration, options, new RemoteWriter(remote, { keyspace }))
     this.#remote = remote
     this.#keyspace = keyspace
-    this.#raw = raw
   }
 
   async put(key: Key, value: Value, options: PutOptions & KeepExpiryOption = {}): Promise<number> {
     const [encodedKey, encoded] = this.encode(key, value)
-    const { batcher } = this.#remote
     const ifRevision = checkPut(options, 'a typed put')
     const { ttl, lease } = options
     const keepExpiry = options.keepExpiry || undefined
     const keyspace = this.#keyspace
-    const checking = this.codecChecked(true)
-    if (checking === undefined && !this.declaration.isIndexed) {
+    if (this.isChecked && !this.declaration.isIndexed) {
       const operation = {
         op: 'put',
         keyspace,
@@ -236,28 +236,23 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
         ifRevision,
         keepExpiry,
       } as const
-      return await batcher.run(operation, options)
+      return await this.#remote.batcher.run(operation, options)
     }
     const operation = { ...putOperation(keyspace, encodedKey, encoded), ttl, lease, keepExpiry }
-    return (await this.#writeIndexed(operation, ifRevision, options, checking)).revision
+    return (await this.#writeIndexed(operation, ifRevision, options)).revision
   }
 
   async delete(key: Key, options: DeleteOptions = {}): Promise<boolean> {
     const encoded = this.codecs.key.encode(key)
-    if (!this.declaration.isIndexed) return this.#raw.delete(encoded, options)
+    if (!this.declaration.isIndexed) return this.raw.delete(encoded, options)
     const operation = deleteOperation(this.#keyspace, encoded)
     return (await this.#writeIndexed(operation, checkDelete(options), options)).deleted === 1
   }
 
-  #writeIndexed(
-    operation: Operation,
-    ifRevision: number | undefined,
-    options: WriteOptions,
-    checking?: Promise<void>,
-  ): Promise<PackedOutcome> {
+  #writeIndexed(operation: Operation, ifRevision: number | undefined, options: WriteOptions): Promise<PackedOutcome> {
     const remote = this.#remote
     const write = async (given: WriteOptions): Promise<PackedOutcome> => {
-      if (checking !== undefined) await checking
+      if (operation.op === 'put') await this.codecChecked(operation.key, given)
       return await (await this.loadQueries()).writeOne(remote, operation, ifRevision, given)
     }
     const hashes = [hashOf(this.#keyspace, operation.key)]
@@ -284,7 +279,9 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       throw clientErrors.bad_argument({ name: 'batch', expected: 'one of client.batch()' })
     const view: KeyspaceBatch<Key, Value> = {
       put: (key, value, options) => {
-        shared.putIn(this.#keyspace, ...this.encode(key, value), options).waitFor(this.codecChecked(true))
+        const encoded = this.encode(key, value)
+        shared.putIn(this.#keyspace, ...encoded, options)
+        if (!this.isChecked) shared.checks.push((given) => this.codecChecked(encoded[0], given))
         return view
       },
       delete: (key, ignored?: never) => shared.deleteIn(this.#keyspace, this.codecs.key.encode(key), ignored) && view,
@@ -303,16 +300,18 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     const hash = hashOf(this.#keyspace, merge.bytes)
     const last = turns.last.get(hash)?.merge
     if (last !== undefined) last.next = merge
-    const run = (given: MergeOptions): Promise<Merged> => this.#merge(merge, given)
+    const run = async (given: MergeOptions): Promise<Merged> => {
+      await this.codecChecked(merge.bytes, given)
+      return await (await this.loadQueries()).merge(merge, given)
+    }
     return (await turns.run('merge', [hash], run, options, transport.timeoutOf(options), { merge })).value as Value
   }
 
   async increment(key: Key, by?: Value & (number | bigint), options: MergeOptions = {}): Promise<Value> {
-    const { loadQueries, codecs } = this
     // A merge runs only once the queries have loaded, and takes its turn meanwhile.
     const add = (value: Value | undefined): Value =>
-      loadQueries.loaded!.sumOf(this.name, codecs.value, key, value, by) as Value
-    const adding = loadQueries.loaded?.increment(this.#mergeOf(key, add, options), by)
+      this.loadQueries.loaded!.sumOf(this.name, this.codecs.value, key, value, by) as Value
+    const adding = this.loadQueries.loaded?.increment(this.#mergeOf(key, add, options), by)
     return ((adding && (await adding)) ?? (await this.merge(key, add, options))) as Value
   }
 
@@ -320,9 +319,8 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     checkNames(options, 'watch')
     const { key: _key, prefix: _prefix, range: _range, ...rest } = options
     const raw = { ...rest, ...encodedWatch(this.codecs.key, options, toBytes) }
-    void this.declaration.checkCodec(this.codecs.value.name, false)
     return watchChanges(this.#remote.transport, raw, this.#keyspace, async (change) => {
-      if (this.codecs.schema) await this.loadQueries()
+      await this.codecChecked(change.key)
       const key = this.decodeKey(change.key)
       return change.kind === 'put' ? { ...change, key, value: this.decodeValue(key, change.value) } : { ...change, key }
     })
@@ -348,12 +346,6 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     checkNames(options, 'merge')
     const bytes = bytesFrom(toBytes(this.codecs.key.encode(key), 'key'))
     return { handle: this, key, bytes, change, options } as QueuedMerge
-  }
-
-  async #merge(merge: QueuedMerge, options: MergeOptions): Promise<Merged> {
-    const checking = this.codecChecked(true)
-    if (checking !== undefined) await checking
-    return await (await this.loadQueries()).merge(merge, options)
   }
 
   encode(key: Key, value: Value): [key: Bytes, value: Bytes] {

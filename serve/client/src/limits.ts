@@ -24,8 +24,8 @@ export const backoffMsMin = 5
 export const backoffMsMax = 500
 export const patientBackoffMsMax = 5000
 export const ttlMsMax: number = 100 * 365 * 86_400_000
-/** The first use of a value codec waits at most this long for its comparison with the stored one. */
-export const describeMsMax = 1000
+/** Calls share the comparison of a value codec with the stored one, so it gets this long even if the first has a shorter timeout. */
+export const describeMsMin = 1000
 
 // ---- Shared requests
 

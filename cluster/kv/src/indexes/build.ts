@@ -95,6 +95,7 @@ function describe(owner: ShardOwner, { name }: NamedKeyspace): KeyspaceState {
     !keyspace?.unwritten.some(({ key }) => equalBytes(key, indexChange(record).key))
   const indexes = keyspace?.indexes.filter(isStored) ?? []
   return {
+    isStored: keyspace?.isNew === false,
     valueCodec: keyspace?.record.valueCodec,
     dropped: Array.from(keyspace?.dropped.values() ?? [], ({ name, version, unique, multiEntry, global }) => ({
       name,

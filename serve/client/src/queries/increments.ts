@@ -16,7 +16,7 @@ export function increment(asMerge: QueuedMerge, by: unknown): Promise<unknown> |
   const isPlain = isBuiltIn(codec) && schema === undefined && !isIndexed && step !== undefined && step.length < 32
   // Behind a merge, which may be giving way, it would hold up the commit of the transaction.
   const isFree = remote.turns.last.get(hashOf(keyspace, bytes))?.kind !== 'merge'
-  const maySend = isPlain && remote.transport.hasRoom && isFree && handle.codecChecked(true) === undefined
+  const maySend = isPlain && remote.transport.hasRoom && isFree && handle.isChecked
   return maySend ? send(asMerge, `${codec.name} ${step}`) : undefined
 }
 

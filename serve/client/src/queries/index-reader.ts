@@ -124,7 +124,8 @@ export class IndexReader<Key, Value> {
       const preparing = this.#indexes.prepareRead(this.#index, options)
       if (preparing !== undefined) await preparing
       const page = await reader.page({ ...readOptionsOf(options), ...range, limit })
-      const checking = page.entries.length > 0 ? this.#reader.codecChecked() : undefined
+      const first = page.entries[0] as Entry as IndexEntry | undefined
+      const checking = first && this.#reader.codecChecked(first.key.subarray(first.keyOffset))
       if (checking !== undefined) await checking
       const check = new EntryCheck(this.#index)
       for (const stored of page.entries as readonly Entry[] as readonly IndexEntry[]) {
@@ -199,7 +200,7 @@ export class IndexReader<Key, Value> {
       const isOwn = tx?.writes.has(toLatin1(key)) === true
       if (found.revision > 0) rest?.note(found.key, isOwn)
       const record = isOwn ? tx?.ownEntry(toLatin1(key)) : found
-      const checking = this.#reader.codecChecked()
+      const checking = this.#reader.codecChecked(key)
       if (checking !== undefined) await checking
       const entry = record && this.#admit(check, found.key, key, record, isOwn)
       if (entry === undefined) continue

@@ -82,7 +82,7 @@ export function page<Key, Value>(
   const whole = { ...encodedBounds(reader.codecs.key, options, toBytes), reverse: options.reverse === true }
   return pageOf(listOf(reader.name, reader.codecs.key, options), whole, options, async function* (range, limit) {
     for await (const entry of reader.raw.range({ ...readOptionsOf(options), ...range, limit })) {
-      const checking = reader.codecChecked()
+      const checking = reader.codecChecked(entry.key)
       if (checking !== undefined) await checking
       yield [entry.key, reader.decodeEntry(entry)]
     }

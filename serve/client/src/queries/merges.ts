@@ -71,7 +71,7 @@ function queuedWith(first: QueuedMerge): QueuedMerge[] {
   if (signal) return queued
   for (let one = first.next; one !== undefined && queued.length < queuedMax; one = one.next) {
     const { options } = one
-    const isAlike = options.timeout === timeout && options.ack === ack && !options.signal
+    const isAlike = options.timeout === timeout && options.ack === ack && !options.signal && one.handle.isChecked
     if (!isAlike || one.handle.declaration !== declaration || toLatin1(one.bytes) !== toLatin1(first.bytes)) break
     queued.push(one)
   }

@@ -16,7 +16,12 @@ import {
   labelOf,
   sampledRecords,
 } from '@orbitkv/store/typed-queries'
-import { argumentErrors, type KeyspaceDefinition, type ReadyOptions } from '@orbitkv/store/typed-rules'
+import {
+  argumentErrors,
+  type KeyspaceDefinition,
+  partitionedCodec,
+  type ReadyOptions,
+} from '@orbitkv/store/typed-rules'
 import type { PackedIndexing } from '@orbitkv/wire'
 import type { Declaration } from '../declaration.ts'
 import { toBase64, toLatin1 } from '../encoding.ts'
@@ -42,7 +47,7 @@ interface StoredIndex extends IndexIdentity {
 /** The reply of `/v1/keyspace`. It has no shards for a user who may not read the whole keyspace. */
 export interface Description {
   readonly mayChange: boolean
-  /** Whether it leaves out shards that are down. */
+  /** Whether it leaves out shards that are down, or all because the user may not use the key that it has named. */
   readonly isPartial?: boolean
   readonly shards: readonly {
     readonly valueCodec?: string
@@ -170,9 +175,11 @@ export class RemoteIndexes {
     )
     if (unseen.length === 0) return
     const name = `${needed} ${unseen}`
+    // The calls of one partition must not wait for a shard that is down.
+    const isLenient = this.declaration.keyspace.keyCodec === partitionedCodec || undefined
     const done =
       this.#prepared.get(name) ??
-      this.#create(needed, { timeout, consistency }, this.declaration.describing).catch((error) => {
+      this.#create(needed, { timeout, consistency }, { action: 'describe', isLenient }).catch((error) => {
         this.#prepared.delete(name)
         throw error
       })

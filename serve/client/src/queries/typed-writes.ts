@@ -16,16 +16,21 @@ export function writesIn<Key, Value>(
   raw: RemoteTransaction,
 ): TypedWrites<Key, Value> {
   const { codecs, name } = handle
-  const { checks, reads } = raw.execution
+  const { checks, reads, options: call } = raw.execution
+  function dependOn(check: Promise<void>): void {
+    // The transaction reports it, unless its function fails first.
+    check.catch(() => {})
+    checks.add(check)
+  }
   function put(key: Bytes, value: Bytes, options: ExpiryOptions | undefined): void {
     raw.put(key, value, options)
-    const checking = handle.codecChecked(true)
-    if (checking !== undefined) checks.add(checking)
+    const checking = handle.codecChecked(key, call)
+    if (checking !== undefined) dependOn(checking)
   }
   const merge: TypedWrites<Key, Value>['merge'] = async (key, change, options) => {
     checkOptionNames(options, optionNames.expiry, 'a merge in a transaction')
     const bytes = bytesFrom(toBytes(codecs.key.encode(key), 'key'))
-    const [stored] = await reads.track(Promise.all([raw.getEntry(bytes), handle.codecChecked(true)]))
+    const [stored] = await reads.track(Promise.all([raw.getEntry(bytes), handle.codecChecked(bytes, call)]))
     // Another call may have written the key meanwhile.
     const entry = raw.writes.has(nameOf(bytes)) ? raw.ownEntry(nameOf(bytes)) : stored
     const value = merged(
@@ -48,9 +53,7 @@ export function writesIn<Key, Value>(
         const check = raw.getEntry(encoded[0]).then((found) => {
           if (found) throw asServerError(412, indexErrors.conflict({ found: found.revision, expected: 0 }))
         })
-        // The transaction reports it, unless its function fails first.
-        check.catch(() => {})
-        checks.add(check)
+        dependOn(check)
       }
       put(...encoded, ifAbsent === undefined ? options : lifetime)
     },

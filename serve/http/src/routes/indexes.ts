@@ -71,6 +71,18 @@ export function authorizeIndex(caller: Caller, keyspace: NamedKeyspace | undefin
   caller.authorizePrefix('orbit.range', accessKeyOf(keyspace, prefix.subarray(0, partitionBytesOf(prefix))))
 }
 
+/** Whoever may use one key of a keyspace may know its value codec. Without a key, that needs the whole keyspace. */
+function codecRightsOf(
+  caller: Caller,
+  keyspace: NamedKeyspace,
+  key: Uint8Array | undefined,
+): { mayKnow: boolean; mayWrite: boolean } {
+  const name = accessKeyOf(keyspace, key ?? noBytes)
+  const mayWrite = key === undefined ? caller.mayWritePrefix(name) : caller.mayWrite('set', name)
+  const mayRead = ['get', 'orbit.range', 'orbit.watch'].some((command) => caller.mayRead(command, name, !key))
+  return { mayKnow: caller.user.isEnabled && (mayRead || mayWrite), mayWrite }
+}
+
 export function keyspaceRoute(router: Router): Route {
   const keyspace = keyspaceField.keyspace.wrapped
   const hex = v.pipe(v.string(), v.maxLength(2 * entryBytesMax), v.regex(/^[\da-f]*$/, 'expected a key in hex'))
@@ -100,6 +112,7 @@ export function keyspaceRoute(router: Router): Route {
         action: v.literal('describe'),
         keyspace,
         valueCodec: v.optional(indexName),
+        key: v.optional(v.pipe(bytes, v.description('Asks only for the value codec, with the right to use this key'))),
         isLenient: v.optional(v.boolean()),
       }),
       v.strictObject({ action: v.literal('declare'), keyspace, indexes }),
@@ -113,16 +126,23 @@ export function keyspaceRoute(router: Router): Route {
       const { caller, body } = request
       const { action, keyspace } = body
       const root = accessKeyOf(keyspace, noBytes)
+      const mayChange = caller.mayRead('orbit.range', root, true) && caller.mayWritePrefix(root)
+      if (body.action === 'describe' && (body.key !== undefined || body.valueCodec !== undefined)) {
+        const { valueCodec } = body
+        const rights = codecRightsOf(caller, keyspace, body.key)
+        if (!rights.mayKnow) return { json: { mayChange: false, shards: [], isPartial: true } }
+        const writer = valueCodec !== undefined && rights.mayWrite ? { valueCodec, mayChange } : undefined
+        const codecs = await withSession(router, request, (session) => session.valueCodecs(keyspace, writer))
+        return { json: { mayChange, shards: codecs.map((valueCodec) => ({ valueCodec })) } }
+      }
       // Every client asks for a description, so that of a user who has only some keys is not logged as a denial.
       if (action === 'describe' && !caller.mayRead('orbit.range', root, true))
         return { json: { mayChange: false, shards: [] } }
       authorizeIndex(caller, keyspace)
       if (action !== 'describe' && action !== 'check') caller.authorizeWritingPrefix(root)
-      const mayChange = caller.mayWritePrefix(root)
-      const allowed = action === 'describe' && !mayChange ? { action, keyspace } : body
       const isLenient = body.action === 'describe' && body.isLenient
       const answers = await withSession(router, request, (session) =>
-        session.keyspace({ kind: 'keyspace', ...allowed }, isLenient),
+        session.keyspace({ kind: 'keyspace', ...body }, isLenient),
       )
       const shards = answers.filter((answer) => answer !== undefined)
       if (action === 'declare' || action === 'drop') caller.audit(`${action} index`, 'ok', keyspace.name)
