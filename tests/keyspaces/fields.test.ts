@@ -134,6 +134,20 @@ for (const place of placeNames) {
     await assert.rejects(counts(old), { message: /byAge\b[^#]/ })
   })
 
+  test(`${place}: the refusal of an old unique definition names its fields and dropIndex`, async (t) => {
+    const { db, other } = await openDatabases(t, place)
+    const old = other.keyspace<User>('users', { indexes: { byEmail } })
+    await old.put('a', { email: 'a', age: 1 })
+    const users = db.keyspace<User>('users', { indexes: { byEmail: { fields: ['email', 'age'], unique: true } } })
+    await users.index('byEmail').ready()
+    const refusal = await users.put('b', { email: 'a', age: 2 }).catch((error) => error)
+    assert.deepEqual([refusal.code, refusal.details.index], ['store.not_unique', 'byEmail'])
+    assert.match(refusal.message, /byEmail with the fields email; .* dropIndex/)
+    await users.dropIndex('byEmail')
+    await users.put('b', { email: 'a', age: 2 })
+    await assert.rejects(users.put('c', { email: 'a', age: 2 }), { message: /index byEmail$/ })
+  })
+
   test(`${place}: entries end with their record's lifetime, and transactions see and guard them`, async (t) => {
     const { db, other } = await openDatabases(t, place)
     const users = db.keyspace<User>('users', { indexes: { byEmail, byAge } })

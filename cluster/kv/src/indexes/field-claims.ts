@@ -10,7 +10,7 @@
 import { equalBytes } from '@orbitkv/bytes'
 import { toLatin1 } from '@orbitkv/bytes/portable'
 import type { Shard } from '@orbitkv/shard'
-import { labelOf, type ShardOwner, type StoreIndex, storeErrors } from '@orbitkv/store'
+import { type ShardOwner, type StoreIndex, storeErrors } from '@orbitkv/store'
 import type { Claim, Keyed, Mutation, WriteResult } from '../messages.ts'
 import { findRecord } from '../reads.ts'
 import { findIndex, indexesOf } from './entries.ts'
@@ -102,9 +102,8 @@ export function checkFieldClaims(
 
 /** It does not name the other record, which the user may have no right to see. */
 function notUnique(owner: ShardOwner, { keyspace, index, claimant }: Claim): Error {
-  const { record, functions } = findIndex(owner, keyspace, index)
-  const key = functions.formatKey(claimant)
-  return storeErrors.not_unique({ keyspace: keyspace.name, index: labelOf(record), key, other: 'another key' })
+  const found = findIndex(owner, keyspace, index)
+  return found.notUnique(indexesOf(owner, keyspace), found.functions.formatKey(claimant), 'another key')
 }
 
 /** The sizes of the entries of fields that a mutation may write or delete. Throws if its value cannot be indexed. */

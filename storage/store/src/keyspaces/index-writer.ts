@@ -9,8 +9,7 @@ import { assert } from '@orbitkv/base'
 import { equalBytes } from '@orbitkv/bytes'
 import { structured } from '@orbitkv/codecs'
 import { type Change, copyKey, type Engine, type Keyspace, latest, type RecordView } from '@orbitkv/engine'
-import { storeErrors } from '../errors.ts'
-import { indexEntry, labelOf } from './declared-index.ts'
+import { indexEntry } from './declared-index.ts'
 import { keyOfEntry, type StoreIndex } from './store-index.ts'
 
 /** The location of an encoded value. */
@@ -132,7 +131,7 @@ export class IndexWriter {
    * Throws `store.not_unique` if two live primary keys would have the same index key in a unique index. Call it after
    * adding all changes.
    */
-  assertUnique(): void {
+  assertUnique(indexesOf?: (keyspace: Keyspace) => readonly StoreIndex[]): void {
     const keys = new Map<string, Uint8Array>()
     for (const { index, entry, key, isPut, isClaimed } of this.#entries.values()) {
       if (!isPut || !index.record.unique || !index.hasFunctions || isClaimed) continue
@@ -143,13 +142,8 @@ export class IndexWriter {
       const other = keys.get(name) ?? this.#otherWith(index, indexKey, key)
       keys.set(name, key)
       if (other === undefined) continue
-      const { keyspace, record, declared = index.functions } = index
-      throw storeErrors.not_unique({
-        keyspace,
-        index: labelOf(record),
-        key: declared.formatKey(key),
-        other: declared.formatKey(other),
-      })
+      const { record, declared = index.functions } = index
+      throw index.notUnique(indexesOf?.(record.of) ?? [], declared.formatKey(key), declared.formatKey(other))
     }
   }
 

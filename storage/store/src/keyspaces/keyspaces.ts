@@ -432,7 +432,7 @@ export class Keyspaces implements KeyspaceDirectory {
       if (keyspace.indexes.length > 0) writer.add(change, keyspace.indexes)
       else writer.changes.push(change)
     }
-    writer.assertUnique()
+    writer.assertUnique((id) => this.#needsCompletion.get(id)!.indexes)
     return writer.changes
   }
 

@@ -8,6 +8,7 @@
  * if its value, at the revision being read, is live and still produces that entry.
  */
 
+import { OrbitError } from '@orbitkv/base'
 import { equalBytes } from '@orbitkv/bytes'
 import { bytes, type Codec, codecsOf, partitionedCodec, structured } from '@orbitkv/codecs'
 import { type Change, copyKey, deleteChange, putChange, type RecordView } from '@orbitkv/engine'
@@ -79,6 +80,17 @@ export class StoreIndex {
   /** Throws `store.index_changed` if the declared function is known not to produce the stored entries. */
   assertUnchanged(): void {
     if (this.declared !== undefined && this.declared.source === this.mismatchedSource) throw this.declared.changed()
+  }
+
+  /** The error for a duplicate. If its name has several definitions among `indexes`, the writer may not know this one. */
+  notUnique(indexes: readonly StoreIndex[], key: string, other: string): OrbitError {
+    const { fields } = this.record
+    const details = { keyspace: this.keyspace, index: labelOf(this.record), key, other }
+    const error = storeErrors.not_unique(details)
+    if (!fields || !indexes.some((one) => one !== this && labelOf(one.record) === details.index)) return error
+    const spec = storeErrors.specs.not_unique
+    const text = `${spec.text} with the fields {fields}; if your program declares it otherwise, call dropIndex to delete this definition`
+    return new OrbitError(error.code, { ...spec, text }, { ...details, fields: fields.join(', ') })
   }
 
   /** Whether all entries of a partition are on its shard, and start with it. */
