@@ -3,7 +3,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { type } from 'arktype'
-import { type OrbitDatabase, type OrbitKeyspace, openDatabase } from 'orbitkv'
+import { type OrbitDatabase, type OrbitKeyspace, openDatabase, type Store, structured, tuple, utf8 } from 'orbitkv'
+import type { Client } from 'orbitkv/client'
 import * as v from 'valibot'
 import { z } from 'zod'
 
@@ -75,6 +76,57 @@ export function mistakes(db: OrbitDatabase): void {
   void computed.index('pair').get([1, 'open'])
   // @ts-expect-error: a string for a number
   void computed.index('size').get('1')
+}
+
+const key = tuple<[org: string, number: number]>()
+const value = structured<z.infer<typeof zod>>()
+
+/** `open` returns a store. */
+export async function mistakesOfStore(db: Store): Promise<void> {
+  const plain = db.keyspace('a', { schema: zod, indexes })
+  const coded = db.keyspace('b', { key: utf8, value, indexes: { size: { by: (one) => one.labels.length } } })
+  const tenants = db.keyspace('c', { key, value, partitioned: true, indexes: { one: { fields: ['status'] } } })
+  void [plain.index('byStatus').get(['open', 1]), coded.index('size').get(1), tenants.index('one').get(['a', 'open'])]
+  void plain.index('byStatus').page({ prefix: ['open'], gte: [new Date()], limit: 1 })
+  // @ts-expect-error: a misspelt field
+  db.keyspace('a', { schema: valibot, indexes: { one: { fields: ['stats'] } } })
+  // @ts-expect-error: a number for a string
+  void db.keyspace('a', { schema: arktype, indexes }).index('byEmail').getAsync(1)
+  // @ts-expect-error: swapped elements
+  void plain.index('byStatus').get([1, 'open'])
+  // @ts-expect-error: a string for a number
+  void coded.index('size').range({ gte: '1' })
+  // @ts-expect-error: the partition is missing
+  void tenants.index('one').get('open')
+  // @ts-expect-error: a number for a string
+  void db.transact(async (tx) => plain.in(tx).index('byLabel').count({ prefix: 1 }))
+  const past = plain.at(await db.snapshot())
+  // @ts-expect-error: a number for a string
+  void past.index('byEmail').get(1)
+}
+
+/** `connect` and `createClient` return a client. */
+export async function mistakesOfClient(db: Client): Promise<void> {
+  const plain = db.keyspace('a', { schema: zod, indexes })
+  const coded = db.keyspace('b', { key: utf8, value, indexes: { size: { by: (one) => one.labels.length } } })
+  const tenants = db.keyspace('c', { key, value, partitioned: true, indexes: { one: { fields: ['status'] } } })
+  void [plain.index('byStatus').get(['open', 1]), coded.index('size').get(1), tenants.index('one').get(['a', 'open'])]
+  void plain.index('byStatus').page({ prefix: ['open'], gte: [new Date()], limit: 1, timeout: 1 })
+  // @ts-expect-error: a misspelt field
+  db.keyspace('a', { schema: valibot, indexes: { one: { fields: ['stats'] } } })
+  // @ts-expect-error: a number for a string
+  void db.keyspace('a', { schema: arktype, indexes }).index('byEmail').getAsync(1)
+  // @ts-expect-error: swapped elements
+  void plain.index('byStatus').get([1, 'open'])
+  // @ts-expect-error: a string for a number
+  void coded.index('size').range({ gte: '1' })
+  // @ts-expect-error: the partition is missing
+  void tenants.index('one').get('open')
+  // @ts-expect-error: a number for a string
+  void db.transact(async (tx) => plain.in(tx).index('byLabel').count({ prefix: 1 }))
+  const past = plain.at(await db.snapshot())
+  // @ts-expect-error: a number for a string
+  void past.index('byEmail').get(1)
 }
 
 test('the keys of an index of fields have the types of Zod, Valibot and ArkType', async (t) => {

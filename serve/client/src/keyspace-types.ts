@@ -2,12 +2,11 @@
  * The client's typed keyspaces. They mirror the embedded store's, but reads are asynchronous.
  */
 
+import type { ElementsIn, IndexKeyOf, IndexRangeOf } from '@orbitkv/store/database'
 import type {
   DatabaseIndex,
   DatabaseKeyspace,
   KeyspaceOptions as EmbeddedOptions,
-  IndexKey,
-  IndexKeyRange,
   KeepExpiryOption,
   KeyspaceEntry,
   Listing,
@@ -34,7 +33,7 @@ export type { KeyspaceEntry, TypedEntry, TypedRange }
 
 export type KeyspaceOptions<Key, Value> = Omit<EmbeddedOptions<Key, Value>, 'indexes'>
 
-export interface KeyspaceReader<Key, Value, IndexName extends string = never>
+export interface KeyspaceReader<Key, Value, IndexName extends string = never, IndexKeys = unknown>
   extends Listing<Key, Value, TypedRange<Key> & ReadOptions> {
   /** Resolves to the value, or to undefined if the key does not exist. */
   get(key: Key, options?: ReadOptions): Promise<Value | undefined>
@@ -47,7 +46,7 @@ export interface KeyspaceReader<Key, Value, IndexName extends string = never>
   /** Iterates over the entries in the order of their keys, and fetches them page by page. */
   range(options?: TypedRange<Key> & ReadOptions): AsyncIterable<TypedEntry<Key, Value>>
   /** Returns a reader of a declared index. */
-  index(name: IndexName): Index<Key, Value>
+  index<Name extends IndexName>(name: Name): Index<Key, Value, ElementsIn<IndexKeys, Name>>
   /** The `*Async` methods are aliases of those above, so that code written for the embedded store also runs here. */
   getAsync: KeyspaceReader<Key, Value>['get']
   getManyAsync: KeyspaceReader<Key, Value>['getMany']
@@ -66,8 +65,8 @@ export interface KeyspaceBatch<Key, Value> {
   commit(options?: WriteOptions): Promise<number>
 }
 
-export interface KeyspaceTransaction<Key, Value, IndexName extends string = never>
-  extends KeyspaceReader<Key, Value, IndexName> {
+export interface KeyspaceTransaction<Key, Value, IndexName extends string = never, IndexKeys = unknown>
+  extends KeyspaceReader<Key, Value, IndexName, IndexKeys> {
   /** Buffers a put until the transaction commits. With `ifAbsent`, the transaction fails with `store.conflict` if the key exists. */
   put(key: Key, value: Value, options?: ExpiryOptions & KeepExpiryOption & { readonly ifAbsent?: boolean }): void
   /** Reads the key, buffers the result of `change` as the keyspace's `merge` would store it, and resolves to that. */
@@ -100,8 +99,8 @@ export type TypedChange<Key, Value> = Pick<WatchChange, 'revision' | 'time' | 'l
     | { readonly kind: 'delete' | 'expire' | 'evict'; readonly value: undefined }
   )
 
-export interface TypedKeyspace<Key, Value, IndexName extends string = never>
-  extends KeyspaceReader<Key, Value, IndexName>,
+export interface TypedKeyspace<Key, Value, IndexName extends string = never, IndexKeys = unknown>
+  extends KeyspaceReader<Key, Value, IndexName, IndexKeys>,
     Pick<DatabaseKeyspace<Key, Value>, 'clear' | 'dropIndex'>,
     Migrating<Key, Value> {
   readonly name: string
@@ -127,18 +126,18 @@ export interface TypedKeyspace<Key, Value, IndexName extends string = never>
   /** Streams the changes of a key, a prefix, a range or the whole keyspace. */
   watch(options?: TypedWatchOptions<Key>): Watch<TypedChange<Key, Value>>
   /** Returns a reader of this keyspace as of a snapshot. */
-  at(snapshot: Snapshot): KeyspaceReader<Key, Value, IndexName>
+  at(snapshot: Snapshot): KeyspaceReader<Key, Value, IndexName, IndexKeys>
   /** Returns a view that reads and writes this keyspace inside a transaction. */
-  in(tx: Transaction): KeyspaceTransaction<Key, Value, IndexName>
+  in(tx: Transaction): KeyspaceTransaction<Key, Value, IndexName, IndexKeys>
 }
 
-export interface Index<Key, Value>
-  extends Listing<Key, Value, IndexKeyRange & ReadOptions>,
+export interface Index<Key, Value, Elements = unknown>
+  extends Listing<Key, Value, IndexRangeOf<Elements> & ReadOptions>,
     Pick<DatabaseIndex<Key, Value>, 'ready'> {
   /** Resolves to the first entry with exactly this index key. */
-  get(by: IndexKey, options?: ReadOptions): Promise<TypedEntry<Key, Value> | undefined>
+  get(by: IndexKeyOf<Elements>, options?: ReadOptions): Promise<TypedEntry<Key, Value> | undefined>
   /** Iterates in order of index key, then of primary key, across all shards. */
-  range(options?: IndexKeyRange & ReadOptions): AsyncIterable<TypedEntry<Key, Value>>
-  getAsync: Index<Key, Value>['get']
-  rangeAsync: Index<Key, Value>['range']
+  range(options?: IndexRangeOf<Elements> & ReadOptions): AsyncIterable<TypedEntry<Key, Value>>
+  getAsync: Index<Key, Value, Elements>['get']
+  rangeAsync: Index<Key, Value, Elements>['range']
 }

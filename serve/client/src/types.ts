@@ -4,6 +4,7 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
+import type { IndexKeysOf } from '@orbitkv/store/database'
 import type { KeyspaceDefinition, PartialDefinition } from '@orbitkv/store/typed-rules'
 import type { TypedKeyspace } from './keyspace-types.ts'
 import type { ReadBytes } from './read-bytes.ts'
@@ -355,15 +356,21 @@ export interface Client extends Reader, AsyncDisposable {
    */
   watch(options?: WatchOptions): Watch<WatchChange<ReadBytes>>
   /** Opens a typed keyspace, and declares its indexes. It is the same keyspace that the embedded store has under this name. */
-  keyspace<Key, Value, IndexName extends string = never>(
+  keyspace<Key, Value, IndexName extends string = never, const Indexes = unknown, Partitioned extends boolean = false>(
     name: string,
-    options: KeyspaceDefinition<Key, Value, IndexName>,
-  ): TypedKeyspace<Key, Value, IndexName>
+    options: KeyspaceDefinition<Key, Value, IndexName, Indexes, Partitioned>,
+  ): TypedKeyspace<Key, Value, IndexName, IndexKeysOf<Value, Indexes, Key, Partitioned>>
   /** Opens a keyspace whose codecs default to `utf8` and `structured()`. The first type argument is that of the values. */
-  keyspace<Value = unknown, Key = string, IndexName extends string = string>(
+  keyspace<
+    Value = unknown,
+    Key = string,
+    IndexName extends string = string,
+    const Indexes = unknown,
+    Partitioned extends boolean = false,
+  >(
     name: string,
-    options?: PartialDefinition<Value, Key, IndexName>,
-  ): TypedKeyspace<Key, Value, IndexName>
+    options?: PartialDefinition<Value, Key, IndexName, Indexes, Partitioned>,
+  ): TypedKeyspace<Key, Value, IndexName, IndexKeysOf<Value, Indexes, Key, Partitioned>>
   readonly leases: Leases
   readonly tokens: Tokens
   /** An opaque token that covers this client's reads and writes so far. See `ReadOptions.session`. */

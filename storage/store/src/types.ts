@@ -20,6 +20,7 @@ import type {
 } from '@orbitkv/engine'
 
 import type { CacheSettings, CacheStats } from './cache/types.ts'
+import type { IndexKeysOf } from './database/types.ts'
 import type { PinStats } from './history.ts'
 import type { KeyspaceDefinition, PartialDefinition } from './keyspaces/database-types.ts'
 import type { KeyspaceDirectory } from './keyspaces/keyspaces.ts'
@@ -244,15 +245,21 @@ interface ApplicationStore extends Reader, AsyncDisposable {
    *   indexes: { byEmail: { by: (user) => user.email, unique: true } },
    * })
    */
-  keyspace<Key, Value, IndexName extends string = never>(
+  keyspace<Key, Value, IndexName extends string = never, const Indexes = unknown, Partitioned extends boolean = false>(
     name: string,
-    options: KeyspaceDefinition<Key, Value, IndexName>,
-  ): TypedKeyspace<Key, Value, IndexName>
+    options: KeyspaceDefinition<Key, Value, IndexName, Indexes, Partitioned>,
+  ): TypedKeyspace<Key, Value, IndexName, IndexKeysOf<Value, Indexes, Key, Partitioned>>
   /** Opens a keyspace whose codecs default to `utf8` and `structured()`. The first type argument is that of the values. */
-  keyspace<Value = unknown, Key = string, IndexName extends string = string>(
+  keyspace<
+    Value = unknown,
+    Key = string,
+    IndexName extends string = string,
+    const Indexes = unknown,
+    Partitioned extends boolean = false,
+  >(
     name: string,
-    options?: PartialDefinition<Value, Key, IndexName>,
-  ): TypedKeyspace<Key, Value, IndexName>
+    options?: PartialDefinition<Value, Key, IndexName, Indexes, Partitioned>,
+  ): TypedKeyspace<Key, Value, IndexName, IndexKeysOf<Value, Indexes, Key, Partitioned>>
   /**
    * Runs a serializable transaction, and resolves to the function's result once its writes are visible. If the function
    * throws, nothing is written. An asynchronous function runs again after a conflict, so it must have no other side effects.

@@ -24,6 +24,8 @@ import type {
 } from '../keyspaces/database-types.ts'
 import type { ElementsOf, IndexKeyOf, IndexRangeOf, InPartition } from '../keyspaces/index-types.ts'
 
+export type { IndexKeyOf, IndexRangeOf }
+
 /** Marks a type that only OrbitKV implements, so that later releases can add members to it. */
 export interface Sealed<Name extends string> {
   /** This member exists only in the types. */

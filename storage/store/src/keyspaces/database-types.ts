@@ -43,15 +43,27 @@ export interface KeyspaceIndex<Key, Value> extends Omit<IndexOptions<Key, Value>
 /** An index of fields, which the store maintains, or one of a function, which every writer must declare. */
 export type IndexDefinition<Key, Value> = FieldsIndex<Value> | KeyspaceIndex<Key, Value>
 
-export interface KeyspaceDefinition<Key, Value, IndexName extends string = never>
-  extends Omit<KeyspaceOptions<Key, Value>, 'indexes'> {
-  readonly indexes?: Readonly<Record<IndexName, FieldsIndex<NoInfer<Value>> | KeyspaceIndex<Key, Value>>>
+export interface KeyspaceDefinition<
+  Key,
+  Value,
+  IndexName extends string = never,
+  Indexes = unknown,
+  Partitioned extends boolean = false,
+> extends Omit<KeyspaceOptions<Key, Value>, 'indexes' | 'partitioned'> {
+  /** Keeps the records whose tuple keys have the same first element on one shard. The first write fixes it. Default: false. */
+  readonly partitioned?: unknown extends Indexes ? boolean : Partitioned
+  readonly indexes?: Indexes & Readonly<Record<IndexName, FieldsIndex<NoInfer<Value>> | KeyspaceIndex<Key, Value>>>
 }
 
 /** A definition that may leave out the codecs. */
-export interface PartialDefinition<Value, Key = string, IndexName extends string = string>
-  extends Partial<Omit<KeyspaceOptions<Key, Value>, 'indexes'>> {
-  readonly indexes?: Readonly<Record<IndexName, IndexDefinition<NoInfer<Key>, NoInfer<Value>>>>
+export interface PartialDefinition<
+  Value,
+  Key = string,
+  IndexName extends string = string,
+  Indexes = unknown,
+  Partitioned extends boolean = false,
+> extends Partial<Omit<KeyspaceDefinition<Key, Value, never, Indexes, Partitioned>, 'indexes'>> {
+  readonly indexes?: Indexes & Readonly<Record<IndexName, IndexDefinition<NoInfer<Key>, NoInfer<Value>>>>
 }
 
 export interface TypedPage<Key, Value> {

@@ -1,9 +1,11 @@
 /** The public interface of typed keyspaces, which `Store.keyspace` returns. keyspace.ts implements it. */
 
+import type { ElementsIn } from '../database/types.ts'
 import type { Transaction } from '../transactions/types.ts'
 import type { BatchBuilder, ConditionOptions, DeleteOptions, ExpiryOptions, Snapshot, WriteOptions } from '../types.ts'
 import type { KeepExpiryOption, KeyspaceEntry, TypedEntry, TypedRange } from './codec-types.ts'
-import type { DatabaseKeyspace, IndexKey, IndexKeyRange, Listing, Migrating, ReadyOptions } from './database-types.ts'
+import type { DatabaseKeyspace, Listing, Migrating, ReadyOptions } from './database-types.ts'
+import type { IndexKeyOf, IndexRangeOf } from './index-types.ts'
 
 export type * from './codec-types.ts'
 
@@ -34,30 +36,31 @@ export interface KeyspaceReads<Key, Value> extends Listing<Key, Value, TypedRang
 }
 
 /** Read access to a keyspace and its indexes, in a store or a snapshot. */
-export interface KeyspaceReader<Key, Value, IndexName extends string = never> extends KeyspaceReads<Key, Value> {
+export interface KeyspaceReader<Key, Value, IndexName extends string = never, IndexKeys = unknown>
+  extends KeyspaceReads<Key, Value> {
   /**
    * Returns a reader of an index that was declared in `KeyspaceOptions.indexes`.
    *
    * @example
    * const ann = users.index('byEmail').get('ann@example.com')?.value
    */
-  index(name: IndexName): IndexReader<Key, Value>
+  index<Name extends IndexName>(name: Name): IndexReader<Key, Value, ElementsIn<IndexKeys, Name>>
 }
 
 /** Look-ups in a secondary index. They fail with `store.index_building` until it is built. */
-export interface IndexReads<Key, Value> extends Listing<Key, Value, IndexKeyRange> {
+export interface IndexReads<Key, Value, Elements = unknown> extends Listing<Key, Value, IndexRangeOf<Elements>> {
   /** The first entry with exactly this index key. */
-  get(by: IndexKey): TypedEntry<Key, Value> | undefined
+  get(by: IndexKeyOf<Elements>): TypedEntry<Key, Value> | undefined
   /** Iterates in order of index key, then of primary key. */
-  range(options?: IndexKeyRange): Iterable<TypedEntry<Key, Value>>
+  range(options?: IndexRangeOf<Elements>): Iterable<TypedEntry<Key, Value>>
   /** Like `get`, but reads from disk without blocking the event loop. */
-  getAsync(by: IndexKey): Promise<TypedEntry<Key, Value> | undefined>
+  getAsync(by: IndexKeyOf<Elements>): Promise<TypedEntry<Key, Value> | undefined>
   /** Like `range`, but reads from disk without blocking the event loop. */
-  rangeAsync(options?: IndexKeyRange): AsyncIterable<TypedEntry<Key, Value>>
+  rangeAsync(options?: IndexRangeOf<Elements>): AsyncIterable<TypedEntry<Key, Value>>
 }
 
 /** A secondary index of a store or a snapshot. */
-export interface IndexReader<Key, Value> extends IndexReads<Key, Value> {
+export interface IndexReader<Key, Value, Elements = unknown> extends IndexReads<Key, Value, Elements> {
   /**
    * Resolves once the index is built. If a value cannot be indexed, it fails with `store.not_unique` or
    * `store.index_failed`, and the error names the key. Calling it again resumes the build where it stopped.
@@ -89,7 +92,8 @@ export interface KeyspaceBatch<Key, Value> {
 }
 
 /** A keyspace inside a transaction. Reads see the transaction's own writes. */
-export interface KeyspaceTransaction<Key, Value, IndexName extends string = never> extends KeyspaceReads<Key, Value> {
+export interface KeyspaceTransaction<Key, Value, IndexName extends string = never, IndexKeys = unknown>
+  extends KeyspaceReads<Key, Value> {
   /** Buffers a put until the transaction commits. With `ifAbsent`, it throws `store.conflict` if the key exists. */
   put(key: Key, value: Value, options?: ExpiryOptions & KeepExpiryOption & { readonly ifAbsent?: boolean }): void
   /** Reads the key, buffers the result of `change` as the keyspace's `merge` would store it, and returns that. */
@@ -99,11 +103,11 @@ export interface KeyspaceTransaction<Key, Value, IndexName extends string = neve
   /** Buffers a delete until the transaction commits. */
   delete(key: Key): void
   /** The index reflects the transaction's own writes. */
-  index(name: IndexName): IndexReads<Key, Value>
+  index<Name extends IndexName>(name: Name): IndexReads<Key, Value, ElementsIn<IndexKeys, Name>>
 }
 
-export interface TypedKeyspace<Key, Value, IndexName extends string = never>
-  extends KeyspaceReader<Key, Value, IndexName>,
+export interface TypedKeyspace<Key, Value, IndexName extends string = never, IndexKeys = unknown>
+  extends KeyspaceReader<Key, Value, IndexName, IndexKeys>,
     Pick<DatabaseKeyspace<Key, Value>, 'clear' | 'watch'>,
     Migrating<Key, Value> {
   readonly name: string
@@ -137,7 +141,7 @@ export interface TypedKeyspace<Key, Value, IndexName extends string = never>
   /** Atomically adds `by` (default 1) and resolves to the sum. A missing key counts as 0. */
   increment(key: Key, by?: Value & (number | bigint), options?: MergeOptions): Promise<Value>
   /** Returns a reader of this keyspace as of a snapshot. The reader is valid until the snapshot is closed. */
-  at(snapshot: Snapshot): KeyspaceReader<Key, Value, IndexName>
+  at(snapshot: Snapshot): KeyspaceReader<Key, Value, IndexName, IndexKeys>
   /**
    * Returns a view that reads and writes this keyspace inside a transaction. It is valid until the transaction ends.
    *
@@ -149,7 +153,7 @@ export interface TypedKeyspace<Key, Value, IndexName extends string = never>
    *   tx.put('ticket:12', 'ann')
    * })
    */
-  in(tx: Transaction): KeyspaceTransaction<Key, Value, IndexName>
+  in(tx: Transaction): KeyspaceTransaction<Key, Value, IndexName, IndexKeys>
   /** Deletes every index of this name, except one of fields that this keyspace declares. A later declaration rebuilds it. */
   dropIndex(name: string): Promise<void>
 }
