@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import { type TestContext, test } from 'node:test'
-import { BackupRepository, Chain, pruneBackups } from '@orbitkv/backup'
+import { BackupRepository, backUp as backUpTo, Chain, Ownership, pruneBackups } from '@orbitkv/backup'
 import { FolderObjects } from '@orbitkv/objects'
 import { realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { type OpenOptions, open, restore, type Store, tiersOf } from 'orbitkv'
@@ -103,6 +103,27 @@ function vaultAt(target: string): BackupRepository {
   return new BackupRepository({ objects: new FolderObjects(target, { disk: realDisk(), ...parts }), ...parts })
 }
 
+test('an incremental backup with a cold tier makes at most two requests more than in release 0.10.0', async (t) => {
+  // That release made three listings, read the manifest twice, and wrote a piece and a manifest.
+  const requestsBefore = 7
+  const { data, target, options } = await setUp(t)
+  const vault = vaultAt(target)
+  const ownership = new Ownership(vault, realClock)
+  // A directory calls its own `head` for the sizes in a listing, which is no request, so another instance answers.
+  const answering = vaultAt(target).objects
+  const mocks = (['get', 'head', 'list', 'put', 'delete'] as const).map(
+    (name) => t.mock.method(vault.objects, name, answering[name].bind(answering)).mock,
+  )
+  const { manifest } = await withStore(data, options, async (store) => {
+    await store.put('b', value)
+    const claim = (id: string) => ownership.claim(id)
+    return backUpTo(store, { vault, disk: realDisk(), clock: realClock, kind: undefined, claim })
+  })
+  assert.deepEqual([manifest?.kind, manifest?.pieces.length], ['incremental', 1])
+  const keys = mocks.flatMap(({ calls }) => calls.map((call) => String(call.arguments[0])))
+  assert.ok(keys.length <= requestsBefore + 2, keys.join('\n'))
+})
+
 test('the check of a server notices a lost copy', async (t) => {
   const { target, backUp, copies } = await setUp(t)
   const vault = vaultAt(target)
@@ -126,13 +147,21 @@ for (const [lost, pattern] of Object.entries({ 'cold copy': 'cold/*', piece: 'da
   })
 }
 
-test('pruning keeps the copies while the newer backups cannot list the cold objects', async (t) => {
-  const { data, target, backUp, copies } = await setUp(t)
-  fs.truncateSync(`${data}/tiers`, 20)
-  const { storeId } = await backUp('full')
-  await pruneBackups({ vault: vaultAt(target), clock: realClock, storeId, keepMs: 0 })
-  assert.equal(copies().length, 1)
-})
+for (const [harm, apply] of Object.entries({ damaged: fs.truncateSync, missing: fs.rmSync })) {
+  test(`a backup fails while the tier catalog is ${harm}, and has the cold values after a repair`, async (t) => {
+    const { folder, data, cold, target, options, backUp, read } = await setUp(t)
+    apply(`${data}/tiers`)
+    const before = fs.globSync(`${target}/**`)
+    for (const kind of ['full', 'incremental'] as const)
+      await assert.rejects(backUp(kind), { code: 'backup.cold_unlisted' })
+    assert.deepEqual(fs.globSync(`${target}/**`), before)
+    await withStore(data, options, (store) => tiersOf(store).repair())
+    await backUp('full')
+    fs.rmSync(cold, { recursive: true })
+    await restore(target, `${folder}/restored`)
+    assert.equal(await read(`${folder}/restored`, {}), value)
+  })
+}
 
 test('a backup that cannot read the cold tier fails', async (t) => {
   const { folder, data } = await setUp(t)

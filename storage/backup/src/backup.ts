@@ -79,7 +79,7 @@ export interface BackupOptions {
   readonly isReplica?: boolean | undefined
   /** Whether to ask the target if a copy of the store has gone on from `chain`. */
   readonly watchesTarget?: boolean | undefined
-  /** Whether to record the backup in the store's directory. A command does not, since it may be reading a temporary copy. */
+  /** Whether to record the backup in the store's directory, by which an old copy is told from it. */
   readonly marksStore?: boolean | undefined
   /** Whether a `BackupSchedule` makes this backup, whose pruning releases the cold objects that it has marked. */
   readonly isScheduled?: boolean
@@ -117,7 +117,9 @@ class Backup {
   #kind: BackupKind
   #divergence: Divergence | undefined
   #lag: Lag | undefined
-  #coldObjects: readonly HeldColdObject[] | undefined = []
+  #coldObjects: readonly HeldColdObject[] = []
+  /** Whether this store has had cold objects, and must therefore have a tier catalog. */
+  #needsCatalog = false
   #coldBytesCopied = 0
 
   constructor(hold: BackupHold, options: BackupOptions) {
@@ -145,6 +147,7 @@ class Backup {
     const found = continuation(disk, chain, this.#hold)
     // The files of an adopted copy are not those of its chain, even if its log has moved beyond that chain's end.
     const how = found === 'gap' && !this.#options.isReplica && hasLeft(this.#hold, newest) ? 'diverged' : found
+    this.#needsCatalog = how !== 'diverged' && !this.#options.isReplica && chain.coldObjectIds.size > 0
     if (how === 'diverged') this.#divergence = await findDivergence(disk, this.#hold, chain.manifests, this.#startedAt)
     else this.#lag = await findLag(disk, this.#hold, newest)
     // An adopted copy applies from its adoption, whatever it wrote before.
@@ -195,13 +198,21 @@ class Backup {
     const sequence = nextSequence(kind, chain.sequence)
     const known = kind === 'full' ? new PieceIndex() : chain.pieces
     const missing = this.#missing(known, kind === 'archive')
-    if (kind !== 'archive' && this.#hold.cold !== undefined) this.#coldObjects = this.#hold.cold.objects()
+    if (kind !== 'archive') this.#coldObjects = this.#listColdObjects()
     // An archive that precedes a full backup must not release the files, because the full backup still reads them.
     const isLast = kind !== 'archive' || this.#kind !== 'full'
     if (isLast) await this.#release(this.#hold.files.filter((file) => !missing.some((range) => range.file === file)))
     const copied = await this.#copy(missing, sequence, kind === 'archive', isLast)
     const end = (): Promise<BackupReport> => this.#end(chain, kind, how, because, sequence, copied)
     return kind === 'archive' ? end() : this.#exclusive(end)
+  }
+
+  #listColdObjects(): readonly HeldColdObject[] {
+    const { cold } = this.#hold
+    if (cold === undefined && !this.#needsCatalog) return []
+    const objects = cold?.objects()
+    if (objects === undefined) throw backupErrors.cold_unlisted({ problem: cold === undefined ? 'missing' : 'damaged' })
+    return objects
   }
 
   /** Only its backend can verify a table's file. It does so just before the copy, which then finds the file cached. */
@@ -290,7 +301,7 @@ class Backup {
     // A full backup may be preceded by a short archive. Report progress only for the full copy.
     const progress = isArchive && this.#kind === 'full' ? undefined : this.#options.progress
     const fileBytes = ranges.reduce((sum, { file, from }) => sum + file.bytes - from, 0)
-    const uncopied = await findUncopied(vault, storeId, isArchive ? [] : (this.#coldObjects ?? []))
+    const uncopied = await findUncopied(vault, storeId, isArchive ? [] : this.#coldObjects)
     const coldBytes = uncopied.reduce((sum, { object }) => sum + object.bytes, 0)
     const checkRate = new CopyRate(clock, this.#options.bytesPerSecond ?? 0, Number.POSITIVE_INFINITY)
     let done = 0
@@ -332,7 +343,7 @@ class Backup {
     const isArchive = kind === 'archive'
     const listed = kind === 'full' ? new Set() : chain.coldObjectIds
     const coldObjects = this.#coldObjects
-      ?.filter(({ id }) => !listed.has(id))
+      .filter(({ id }) => !listed.has(id))
       .map((one) => ({ ...one, isCopied: true as const }))
     const touched = new Set(pieces.map(({ number }) => number))
     const files = isArchive
@@ -364,7 +375,7 @@ class Backup {
         (sum, piece) => sum + (piece.sequence === sequence ? piece.to - piece.from : 0),
         this.#coldBytesCopied,
       ),
-      bytesTotal: total(hold.files, 'bytes') + total(this.#coldObjects ?? [], 'bytes'),
+      bytesTotal: total(hold.files, 'bytes') + total(this.#coldObjects, 'bytes'),
     }
   }
 }

@@ -67,6 +67,10 @@ export const backupErrors = defineErrors('backup', {
     retry: 'later',
     text: 'the backup needs {object} from the cold tier, but cannot read it ({reason}); give it the [data_tiering] settings of the store, or run `orbit tier repair` if the object is lost',
   },
+  cold_unlisted: {
+    retry: 'no',
+    text: "the store's tier catalog is {problem}, so the backup would lack the cold values; earlier backups are intact: run `orbit tier repair`",
+  },
   source_short: { retry: 'no', text: '{file} is truncated at byte {offset} of {bytes}; run `orbit verify`' },
   shard_missing: { retry: 'no', text: '{where} has no backup of shard {shard}, so the restore would lack keys' },
   inconsistent: {

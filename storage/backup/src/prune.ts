@@ -10,7 +10,7 @@ import { hasCode, OrbitError } from '@orbitkv/base'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock } from '@orbitkv/runtime'
 import { isListedWhole } from './chain.ts'
-import { coldObjectsOf, pruneColdCopies } from './cold.ts'
+import { pruneColdCopies } from './cold.ts'
 import { hasSoundFull } from './evidence.ts'
 import { StoreListing } from './listing.ts'
 import {
@@ -179,12 +179,7 @@ export async function anchorsOf(
   manifests: readonly Manifest[],
   keepFrom: number,
 ): Promise<Manifest[]> {
-  // A store with a damaged tier catalog cannot list its cold objects, so its backups lack the copies that earlier ones have.
-  const hasCopies = coldObjectsOf(manifests).some(({ isCopied }) => isCopied)
-  const expired = manifests.filter(
-    ({ kind, finishedAt, coldObjects }) =>
-      kind === 'full' && finishedAt <= keepFrom && (coldObjects !== undefined || !hasCopies),
-  )
+  const expired = manifests.filter(({ kind, finishedAt }) => kind === 'full' && finishedAt <= keepFrom)
   const anchors: Manifest[] = []
   for (const full of expired) if (await isListedWhole(vault, full)) anchors.push(full)
   return anchors
