@@ -44,6 +44,33 @@ test('an old copy is refused until it is adopted, and then hides no earlier back
   await run('restore --from backups --data none --backup 1 --at 1', 2)
 })
 
+const rewrites: Record<string, (data: string) => string[]> = {
+  compacted: (data) => [
+    ...['a', 'b', 'c'].map((key) => `put ${key} more --data ${data}`),
+    `compact --drop-history --data ${data}`,
+  ],
+  converted: (data) => [`convert --data ${data} --to lsm_tree`],
+  repaired: (data) => [`repair --data ${data}`],
+}
+
+for (const [how, linesFor] of Object.entries(rewrites)) {
+  test(`after a backup by the command, a ${how} old copy is refused, and the ${how} store is not`, async (t) => {
+    const { folder, data, run } = setUp(t)
+    await run('put order old --data data')
+    fs.cpSync(data, `${folder}/copy`, { recursive: true })
+    await run('put order new --data data')
+    await run('backup --data data --to backups')
+    async function backUpRewritten(name: string, code: number): Promise<string> {
+      if (how === 'repaired') fs.truncateSync(`${folder}/${name}/orbit.json`, 20)
+      for (const line of linesFor(name)) await run(line)
+      const rewritten = how === 'repaired' ? `${name}.repaired` : name
+      return (await run(`backup --data ${rewritten} --to backups`, code)).stderr
+    }
+    assert.match(await backUpRewritten('copy', 4), /backup\.behind/)
+    await backUpRewritten('data', 0)
+  })
+}
+
 test('an old copy of a sharded directory writes nothing until it is adopted, and then a time selects it on every shard', async (t) => {
   const { folder, run } = setUp(t)
   const keys = [...'abcd']

@@ -57,6 +57,7 @@ export async function backUpDirectory(context: Context, repository: Repository):
       clock,
       claim,
       chain: chains.get(location.directory),
+      marksStore: purpose === 'change',
       kind: args.on('full') ? 'full' : undefined,
       settings: validOptions(storeRecord(config)),
       // Ignore the default rate limit. It protects a server's clients, and this process has none.
