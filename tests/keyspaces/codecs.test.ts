@@ -56,10 +56,8 @@ test('a user with a part of a keyspace is refused another value codec', async (t
   for (const call of wrongCalls) await assert.rejects(asPart(call), refusal, String(call))
   await asPart(async (db) => {
     const wrong = numbersOf(db, float64)
-    await Promise.all([
-      assert.rejects(wrong.put('other', 1.5), { code: 'http.forbidden' }),
-      assert.rejects(wrong.put(keys[0], 1.5), refusal),
-    ])
+    const codes = await Promise.all(['other', keys[0]].map((key) => wrong.put(key, 1.5).catch(({ code }) => code)))
+    assert.deepEqual(codes, ['http.forbidden', refusal.code])
   })
   assert.equal(await asPart((db) => numbersOf(db, u64).increment(keys[0])), 6)
 })
@@ -119,13 +117,12 @@ test('a watch and a merge behind that of another handle are refused a wrong code
       await right.put(keys[0], 5)
       await assert.rejects(watch.next(), refusal)
     })
-    await Promise.all([
-      right.merge(keys[0], () => 6),
-      assert.rejects(
-        numbersOf(db, float64).merge(keys[0], () => 1.5),
-        refusal,
-      ),
-    ])
+    const merged = right.merge(keys[0], () => 6)
+    await assert.rejects(
+      numbersOf(db, float64).merge(keys[0], () => 1.5),
+      refusal,
+    )
+    await merged
     assert.equal(await right.get(keys[0]), 6)
   })
 })
