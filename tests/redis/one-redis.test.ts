@@ -15,6 +15,9 @@ import { missing, startRealRedis } from './servers.ts'
 
 type Client = Redis | Cluster
 
+/** Redis leaves the result of these undefined if the members' scores differ, as they do here. */
+const byLex = /^zlexcount|bylex/i
+
 /** The bytes of a dump are particular to a server, so the key's contents are read instead. */
 const contents = `local kind = redis.call('TYPE', KEYS[1]).ok
   local read = ({string = {'GET'}, list = {'LRANGE', 0, -1}, set = {'SMEMBERS'}, hash = {'HGETALL'},
@@ -120,7 +123,7 @@ describe('several workers beside Redis', { skip: missing('redis-server') }, () =
   for (const seed of seedsFor('one Redis', { kept: [1], fresh: 2 })) {
     for (const kind of ['plain', 'cluster']) {
       test(`a ${kind} client gets the replies and messages of Redis, ORBIT_SEED=${seed}`, async (t) => {
-        const turns = randomSession(seed).slice(0, -1).map(withoutKnownDifferences)
+        const turns = randomSession(seed, byLex).slice(0, -1).map(withoutKnownDifferences)
         const [theirs, shared] = [new Redis(real.port, '127.0.0.1'), new Redis(ours.url)]
         t.after(() => [theirs, shared].map((client) => client.disconnect()))
         const expected = await play(turns, () => theirs.duplicate(), theirs)

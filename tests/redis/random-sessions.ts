@@ -86,12 +86,13 @@ const waits: readonly (readonly [blocked: Command, ending: Command])[] = [
   ],
 ]
 
-export function randomSession(seed: number): Turn[] {
+/** No command of the session matches `leftOut`. */
+export function randomSession(seed: number, leftOut?: RegExp): Turn[] {
   const random = new Random(seed)
   const turns: Turn[] = []
   const add = (...pipeline: Command[]): void => void turns.push({ client: random.below(clientCount), pipeline })
   for (const [group, fill] of Object.entries(fillers)) {
-    const next = commandsOf(random, group)
+    const next = commandsOf(random, group, leftOut)
     const some = (): Command[] => Array.from({ length: random.between(2, 5) }, next)
     const filling = Array.from({ length: 10 }, (_, i) => fill(random.pick(keys), random.pick(members), i + 1))
     add(['DEL', ...keys], ['MULTI'], ...filling.flat(), ['EXEC'])
@@ -110,7 +111,7 @@ export function randomSession(seed: number): Turn[] {
 }
 
 /** Draws from a group and the generic commands. Most draws name several keys, since those are what shards divide. */
-function commandsOf(random: Random, group: string): () => Command {
+function commandsOf(random: Random, group: string, leftOut?: RegExp): () => Command {
   const tables = [group, group, 'generic'].map(
     (wanted) =>
       new RandomCommands(random, ({ group: its, fullName, tips }) => {
@@ -120,6 +121,7 @@ function commandsOf(random: Random, group: string): () => Command {
   return () => {
     for (;;) {
       const command = random.pick(tables).next()
+      if (leftOut?.test(command.join(' '))) continue
       const keyCount = keys.filter((key) => command.includes(key)).length
       if (isComparable(command.join(' ')) && (keyCount > 1 || random.chance(8))) return command
     }
