@@ -120,7 +120,7 @@ describe('several workers beside Redis', { skip: missing('redis-server') }, () =
   })
   after(() => Promise.all([real.close(), ours.stop()]))
 
-  for (const seed of seedsFor('one Redis', { kept: [1], fresh: 2 })) {
+  for (const seed of seedsFor('one Redis', { kept: [1, 306], fresh: 2 })) {
     for (const kind of ['plain', 'cluster']) {
       test(`a ${kind} client gets the replies and messages of Redis, ORBIT_SEED=${seed}`, async (t) => {
         const turns = randomSession(seed, byLex).slice(0, -1).map(withoutKnownDifferences)

@@ -73,6 +73,7 @@ function pointAt(call: Call, at: number): Point {
 
 /** Formats like C's `%f`. `toFixed` alone would drop the sign of -0. */
 function sixDigits(value: number): string {
+  if (!Number.isFinite(value)) return value < 0 ? '-inf' : 'inf'
   return Object.is(value, -0) ? '-0.000000' : value.toFixed(6)
 }
 
