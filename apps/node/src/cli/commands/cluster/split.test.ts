@@ -5,10 +5,10 @@ import { test } from 'node:test'
 import { partitionedTuple, type TupleElement } from '@orbitkv/codecs'
 import { KvSession, kvService } from '@orbitkv/kv'
 import { SimulatedCluster } from '@orbitkv/simulation'
-import { parseArguments } from '../../apps/node/src/cli/args/parse.ts'
-import { clusterCommand } from '../../apps/node/src/cli/commands/cluster/command.ts'
-import { split } from '../../apps/node/src/cli/commands/cluster/split.ts'
-import type { Context } from '../../apps/node/src/cli/context.ts'
+import { parseArguments } from '../../args/parse.ts'
+import type { Context } from '../../context.ts'
+import { clusterCommand } from './command.ts'
+import { split } from './split.ts'
 
 const keyspace = { name: 'issues', keyCodec: partitionedTuple.name }
 const names: [partition: TupleElement, name: string][] = [
