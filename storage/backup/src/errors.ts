@@ -56,7 +56,7 @@ export const backupErrors = defineErrors('backup', {
   },
   behind: {
     retry: 'no',
-    text: 'this store is an old copy: it lacks writes of backup {sequence} in {where}, which was made at {time} and reaches revision {revision}; get them with `orbit restore --take-over`, give them up with `orbit backup adopt --data DIRECTORY --to TARGET`, or give the copy a target of its own',
+    text: 'this store is an old copy: it lacks writes of backup {sequence} in {where}, which was made at {time} and reaches revision {revision}; get them with `orbit restore --take-over` into an empty directory, give them up with `orbit backup adopt --data DIRECTORY --to TARGET`, or give the copy a target of its own',
   },
   stopped: { retry: 'later', text: 'the backup was stopped; the next one reuses what it copied' },
   source_damaged: {

@@ -9,7 +9,7 @@
 
 import { encodeText } from '@orbitkv/bytes'
 import { type CommittedBatch, historyRevisionStep, shardsFileName, updateSettingsRecord } from '@orbitkv/engine'
-import { decodeSegment, entriesOf, manifestName, restoreStore } from '@orbitkv/log'
+import { decodeSegment, entriesOf, lockPath, manifestName, restoreStore } from '@orbitkv/log'
 import { FolderObjects, type ObjectStore } from '@orbitkv/objects'
 import { type Clock, type Disk, makeDurableDirectory, type RandomUint32, writeFileSynced } from '@orbitkv/runtime'
 import { createRestoredCatalog, restoredColdPath } from '@orbitkv/tiering'
@@ -220,9 +220,16 @@ export async function claimDirectory(disk: Disk, path: string): Promise<void> {
     throw backupErrors.not_empty({ path, found: 'a store' })
   }
   if (names.includes(markerName)) return
-  if (names.length > 0) throw backupErrors.not_empty({ path, found: names[0] })
+  const found = names.find((name) => !hasOnlyLock(disk, `${path}/${name}`))
+  if (found !== undefined) throw backupErrors.not_empty({ path, found })
+  for (const name of names) disk.lock(lockPath(`${path}/${name}`)).release()
   await makeDurableDirectory(disk, path)
   await writeMarker(disk, path, `${path}/${markerName}`)
+}
+
+/** A node that has refused to start without its data leaves such a directory. */
+function hasOnlyLock(disk: Disk, path: string): boolean {
+  return disk.exists(lockPath(path)) && disk.list(path).length === 1
 }
 
 /** Whether the directory holds an interrupted restore that can be resumed. */
