@@ -94,6 +94,21 @@ for (const isRecorded of [true, false]) {
   })
 }
 
+test('a damaged backup does not give way to one of another history that has the same revision', async () => {
+  const original = await storeWith(80)
+  await original.backUp('full')
+  const copy = await storeWith(30, original)
+  copy.clock.advance(hour)
+  await copy.store.put('other', 'history')
+  const { storeId, sequence, end, pieces } = (await copy.backUp('full', unchecked)).manifest!
+  const { vault, clock } = copy
+  for (const piece of pieces) await vault.objects.delete(vault.pieceKey(storeId, piece))
+  for (const choice of [{ sequence }, { moment: { revision: end.revision } }]) {
+    const options = { vault, clock, randomUint32: () => 1, path: '/restored', disk: new SimulatedDisk() }
+    await assert.rejects(restore({ ...options, ...choice }), { code: 'objects.not_found' })
+  }
+})
+
 test('the warning reaches behind seven newer histories, however many chains each has', async () => {
   const original = await storeWith(80)
   await original.backUp('full')

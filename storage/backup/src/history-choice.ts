@@ -193,14 +193,25 @@ function listedAt(listing: StoreListing, time: number): Manifest | undefined {
 }
 
 /** Whether the time of a backup cannot be compared with those of the store's writes, because a clock was wrong. */
-function isMistimed(listing: StoreListing, { sequence, end, finishedAt }: Manifest): boolean {
-  return end.time > finishedAt || (listing.at(listing.keys.length - 1)?.orderedFrom ?? 0) > sequence
+function isMistimed(listing: StoreListing, { sequence, oldest, end, finishedAt }: Manifest): boolean {
+  const isAhead = Math.max(oldest.time, end.time) > finishedAt
+  return isAhead || (listing.at(listing.keys.length - 1)?.orderedFrom ?? 0) > sequence
 }
 
-/** The restore point of the backup that a list shows with this time, whatever the clocks were. Undefined if there is none. */
+/**
+ * The restore point of the backup that a list shows with this time, whatever the clocks were. Undefined if there is none. If the
+ * next backup shows that the time is right, it adds the writes that were made while this one ran.
+ */
 export function momentOfListed(listing: StoreListing, time: number, where: string): Moment {
   const listed = listedAt(listing, time)
-  return listed && momentOfBackup(listing, listed.sequence, where)
+  if (listed === undefined) return undefined
+  const index = listing.keys.findIndex((key) => sequenceOf(key) === listed.sequence) + 1
+  const next = listing.at(index)
+  const isLagging = next?.lag?.until === (listed.currentAt ?? -1) || laggingBackup(listing, time) !== undefined
+  const isContinued = next?.follows && !isLagging && !isMistimed(listing, listed)
+  if (!isContinued) return momentOfBackup(listing, listed.sequence, where)
+  // A later history may have been live at this time too.
+  return { time, sequencesMax: { [listing.storeId]: lastSequenceNeededBy(listing, index) } }
 }
 
 /** The same for the shards of a directory, whose first names the backup of all. Undefined unless a clock was wrong. */
@@ -255,13 +266,17 @@ export function assertReached(listings: readonly StoreListing[], time: number, w
 
 /** The restore point of the backup with this number. Throws `backup.no_such_backup`, or the read error of its manifest. */
 export function momentOfBackup(listing: StoreListing, sequence: number, where: string): Moment {
-  let index = listing.keys.findIndex((key) => sequenceOf(key) === sequence)
+  const index = listing.keys.findIndex((key) => sequenceOf(key) === sequence)
   if (index < 0) throw backupErrors.no_such_backup({ sequence, where })
   const manifest = listing.at(index)
   if (manifest === undefined) throw listing.select([listing.keys[index]]).unreadable[0].error
-  // An archive may need the pieces that the next incremental backup has inherited.
+  return { revision: manifest.end.revision, sequenceMax: lastSequenceNeededBy(listing, index) }
+}
+
+/** An archive may need the pieces that the next incremental backup has inherited. */
+function lastSequenceNeededBy(listing: StoreListing, index: number): number {
   while (listing.at(index)?.kind === 'archive' && listing.at(index + 1)?.follows) index++
-  return { revision: manifest.end.revision, sequenceMax: sequenceOf(listing.keys[index]) }
+  return sequenceOf(listing.keys[index])
 }
 
 /** A user's revision means the newest backup that ends with it, if there is one, and otherwise the newest history with it. */

@@ -9,6 +9,7 @@
 
 import type { LogBase } from '@orbitkv/log'
 import { coldObjectsOf } from './cold.ts'
+import { divergenceOf } from './divergence.ts'
 import { backupErrors } from './errors.ts'
 import { historyOf, type LogPart, type PlannedPart, partsAfter } from './log-parts.ts'
 import {
@@ -82,9 +83,10 @@ export function planRestore(
   const { manifests, unreadable } = backups
   const bases = manifests.filter(isComplete).toReversed()
   let failure: Error | undefined
+  let sequenceMin = 0
   const usable = bases.filter(({ oldest }) => holds(oldest, moment))
   for (const base of backups.all ? usable.slice(0, 1) : usable) {
-    const log = logFor(backups, base, moment)
+    const log = base.sequence < sequenceMin ? undefined : logFor(backups, base, moment)
     if (log === undefined) continue
     const { taken, parts, gap } = log
     const last = furthest(taken)
@@ -92,6 +94,8 @@ export function planRestore(
     const files = gap ? backupErrors.log_gap({ ...gap, where }) : filesOf(backups, base, taken, results, where)
     if (files instanceof Error) {
       failure ??= files
+      // In an earlier history, the same revision is another state.
+      if (moment !== undefined && 'revision' in moment) sequenceMin = startOfHistory(manifests, base)
       continue
     }
     return {
@@ -115,6 +119,12 @@ export function planRestore(
     unreadable.at(-1)?.error ??
     backupErrors.not_covered({ asked: describeMoment(moment), where, ranges: ranges(manifests) })
   )
+}
+
+/** The number of the full backup with which the history of `base` leaves an earlier one, or 0. */
+function startOfHistory(manifests: readonly Manifest[], base: Manifest): number {
+  const first = manifests.findLast(({ divergence, sequence }) => divergence !== undefined && sequence <= base.sequence)
+  return first !== undefined && divergenceOf(first, manifests.slice(0, manifests.indexOf(first))) ? first.sequence : 0
 }
 
 /**
