@@ -211,8 +211,11 @@ test('a repeated restore accepts neither another state, nor a directory that lac
   for (const other of [{ moment: { time: 1 } }, { setId: 'another' }]) {
     await assert.rejects(restore('a', { ...alone, ...other }), { code: 'node.cluster_exists' })
   }
-  rmSync(`${root}/a/cluster/replicas`, { recursive: true })
+  rmSync(`${root}/a/cluster/replicas/0`, { recursive: true })
   await assert.rejects(restore('a', alone), { code: 'backup.not_empty' })
+  // With only its lock left, the directory counts as a new disk.
+  rmSync(`${root}/a/cluster/replicas`, { recursive: true })
+  assert.equal((await restore('a', alone)).shards.length, 1)
 })
 
 test('a node that has lost its disk restores a shard again while it is forming, and not once it has served', async (t) => {
