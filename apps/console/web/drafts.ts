@@ -20,7 +20,6 @@ export interface Draft {
 }
 
 const drafts = new Map<string, Draft>()
-addEventListener('beforeunload', (event) => drafts.size > 0 && event.preventDefault())
 
 /** A change gets the latest draft, which may be newer than that of the render in which a save began. */
 export type ChangeDraft = (change: (draft: Draft | undefined) => Draft | undefined) => void
@@ -44,6 +43,10 @@ export function useDraft(id: string): [Draft | undefined, ChangeDraft] {
 
 export function mayDiscardDrafts(action: string): boolean {
   return drafts.size === 0 || confirm(`${action}, and discard your unsaved text?`)
+}
+
+export function guardDrafts(): void {
+  addEventListener('beforeunload', (event) => drafts.size > 0 && event.preventDefault())
 }
 
 export function discardDrafts(): void {

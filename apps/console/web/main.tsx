@@ -6,6 +6,7 @@ import { session } from './api.ts'
 import { Health } from './components/health.tsx'
 import { Badge, Loaded, Problem } from './components/parts.tsx'
 import { SignIn } from './components/sign-in.tsx'
+import { guardDrafts } from './drafts.ts'
 import { link, type Params, type Query, useLocation } from './hooks.ts'
 import { Actors } from './pages/actors.tsx'
 import { Backups } from './pages/backups.tsx'
@@ -145,4 +146,5 @@ function applyTheme(): void {
 
 applyTheme()
 matchMedia('(prefers-color-scheme: dark)').addEventListener('change', applyTheme)
+guardDrafts()
 render(<Root />, document.getElementById('app')!)
