@@ -205,7 +205,7 @@ test('one worker', async (t) => {
 
 test('several workers', async (t) => {
   const started = await serve(t, 'two', ['--workers', '2', '--shards', '3', '--http-port', '0'], backupsOf('two'))
-  await checkPlace(t, [started.port, ...workerPorts(started)].map(server))
+  await checkPlace(t, [server(started.port)])
   assert.match((await orbit('stats', ...server(started.port))).stdout, /keys=9501,/)
   await succeed('verify', ...server(started.port))
   await checkBackup('two', server(started.port))

@@ -77,7 +77,8 @@ test('an export leaves out orders only if a flag accepts that', async (context) 
 test('an import keeps an index of fields unique across the shards of a directory', async (context) => {
   const folder = temporaryFolder(context).path
   const serve = () => startServer(['--data', join(folder, 'data'), '--shards', '3', '--http-port', '0'])
-  const importing = (target: string) => run(`import in.csv --key id --keyspace users ${target}`.split(' '), { folder })
+  const importing = (target: string) =>
+    run(`import in.csv --key id --keyspace users --restart ${target}`.split(' '), { folder })
   const indexOn = async (url: string) => {
     const client = await connect(url)
     context.after(() => client.close())
@@ -90,12 +91,12 @@ test('an import keeps an index of fields unique across the shards of a directory
   assert.equal((await importing('--data data')).code, 0)
   for (const id of ['cy', 'di', 'ed', 'flo']) {
     writeFileSync(join(folder, 'in.csv'), `id,email\n${id},a@example.org\n`)
-    assert.match((await importing('--data data')).stderr, /store\.not_unique/)
-    writeFileSync(join(folder, 'in.csv'), `id,email\n${id},new@example.org\ngus,new@example.org\n`)
-    assert.match((await importing('--data data')).stderr, /store\.not_unique/)
+    assert.match((await importing('--data data')).stderr, /in\.csv:2:1: .* conflicts with "ann"/)
+    writeFileSync(join(folder, 'in.csv'), `id,email\n${id},${id}@example.org\ngus,${id}@example.org\n`)
+    assert.match((await importing('--data data')).stderr, /in\.csv:3:1: "gus" in users conflicts/)
   }
   const second = await serve()
   context.after(() => second.stop())
-  assert.match((await importing(`--url ${second.listeners.http.url}`)).stderr, /store\.not_unique/)
+  assert.match((await importing(`--url ${second.listeners.http.url}`)).stderr, /in\.csv:3:1: "gus" in users conflicts/)
   assert.equal((await (await indexOn(second.listeners.http.url)).get('b@example.org'))?.key, 'bob')
 })

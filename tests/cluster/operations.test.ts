@@ -41,7 +41,8 @@ test('operating a cluster', { skip: missingEtcd }, async (t) => {
     await n1.start()
     await Promise.all([n2.start(), n3.start()])
     await command(schemas.clusterStatus, 0, 'status', '--wait', '2m')
-    assert.equal(await read(n3, 'seeded'), seeded)
+    // A node that started before the others admits nobody until it has read the stored users.
+    for (const node of [n1, n2, n3]) assert.equal(await eventually(() => read(node, 'seeded')), seeded)
     const original = await open(n1.data)
     assert.equal(await original.put('still', 'writable').finally(() => original.close()), 2)
     assert.match((await orbit(['serve', '--data', n1.data])).stderr, /node\.needs_coordinator/)
