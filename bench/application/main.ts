@@ -8,13 +8,12 @@ import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
 import { type Findings, joinFindings } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
 import { median } from '../harness/statistics.ts'
-import { orbitkvShop, type Place } from './orbitkv.ts'
+import { type Layout, orbitkvShop } from './orbitkv.ts'
 import { postgresqlShop } from './postgresql.ts'
 import { type After, type CallName, callNames, openingBalance, type Shop } from './shop.ts'
 import { sqliteShop } from './sqlite.ts'
 
-interface Part {
-  readonly place: Place
+interface Part extends Layout {
   readonly callers: number
   /** The targets for the geometric mean of the ratios, and for each call. */
   readonly targets?: readonly [mean: number, lowest: number]
@@ -25,7 +24,11 @@ const parts: Readonly<Record<string, Part>> = {
   'one-caller': { place: 'one worker', callers: 1, targets: [0.7, 0.5] },
   'many-callers': { place: 'one worker', callers: 128, targets: [2.5, 1] },
   'two-workers': { place: 'two workers', callers: 32, targets: [1.3, 0.7] },
+  '16-shards': { place: '16 shards', callers: 32 },
   'three-nodes': { place: 'three nodes', callers: 32 },
+  'two-workers-partitioned': { place: 'two workers', partitioned: true, callers: 32, targets: [2, 0.7] },
+  '16-shards-partitioned': { place: '16 shards', partitioned: true, callers: 32 },
+  'three-nodes-partitioned': { place: 'three nodes', partitioned: true, callers: 32, targets: [1, 0] },
   embedded: { place: 'embedded', callers: 32 },
 }
 const sides = ['ours', 'theirs'] as const
@@ -54,7 +57,7 @@ async function runPart(part: string, options: BenchOptions, after: After): Promi
   const { quick, note, release, keys = quick ? 5000 : 50_000, rounds = quick ? 1 : 3 } = options
   const other = place === 'embedded' ? 'SQLite' : 'PostgreSQL'
   const shops = {
-    ours: await orbitkvShop(release === undefined ? root : checkoutOf(release), place, keys, after),
+    ours: await orbitkvShop(release === undefined ? root : checkoutOf(release), parts[part], keys, after),
     theirs: await (place === 'embedded' ? sqliteShop(keys, after) : postgresqlShop(keys, callers, after)),
   }
   const roundMs = quick ? 300 : 1000
@@ -80,7 +83,9 @@ async function runPart(part: string, options: BenchOptions, after: After): Promi
   const comparisons = callNames.map((name) =>
     samples.compare({ ...plan, name, ours: `ours ${name} rate`, theirs: `theirs ${name} rate` }),
   )
-  const mean = Math.exp(comparisons.reduce((sum, { ratio }) => sum + Math.log(ratio.median), 0) / comparisons.length)
+  // A count's ratio grows with the number of records, and would hide the others.
+  const averaged = comparisons.filter(({ name }) => name !== 'count')
+  const mean = Math.exp(averaged.reduce((sum, { ratio }) => sum + Math.log(ratio.median), 0) / averaged.length)
   const figures = { caller: 'caller µs', server: 'server µs', p99: 'p99 ms' }
   return {
     settings: { [part]: `${place}, ${callers} callers, ${keys} records` },

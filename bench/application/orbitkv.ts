@@ -6,7 +6,6 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import type * as orbitkv from 'orbitkv'
-import type * as client from 'orbitkv/client'
 import { missingEtcd, TestCluster } from '../../tests/cluster/harness.ts'
 import type { Listeners } from '../../tests/support/orbit.ts'
 import { sourceFlags } from '../../tools/toolchain.mjs'
@@ -14,37 +13,49 @@ import { cpuSeconds } from '../harness/process-stats.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
 import { type After, Customers, openingBalance, pageEntries, type Shop, type User } from './shop.ts'
 
-export type Place = 'embedded' | 'one worker' | 'two workers' | 'three nodes'
+export type Place = 'embedded' | 'one worker' | 'two workers' | '16 shards' | 'three nodes'
+
+export interface Layout {
+  readonly place: Place
+  /** Whether each tenant is a partition. */
+  readonly partitioned?: boolean
+}
 
 const loadedAtOnce = 100
+const serverFlags = {
+  'one worker': ['--workers=1'],
+  'two workers': ['--workers=2'],
+  '16 shards': ['--workers=2', '--shards=16'],
+}
 
 /** `checkout` is the folder of the source that serves and calls. */
-export async function orbitkvShop(checkout: string, place: Place, count: number, after: After): Promise<Shop> {
+export async function orbitkvShop(checkout: string, layout: Layout, count: number, after: After): Promise<Shop> {
+  const { place, partitioned = false } = layout
   const library: typeof orbitkv = await import(join(checkout, 'apps/orbitkv/src/index.ts'))
-  const { connect }: typeof client = await import(join(checkout, 'apps/orbitkv/src/client.ts'))
-  const { asDatabase, open, structured, u64, utf8 } = library
+  const { openDatabase, structured, tuple, u64, utf8 } = library
   const folder = temporaryFolder('orbit-application-')
   after(folder.remove)
   const { url, pids } = await startServers(checkout, place, folder.path, after)
-  const db: orbitkv.Database =
-    url === undefined
-      ? asDatabase(await open(folder.path, { strict: true }))
-      : asDatabase(await connect(url, { strict: true }))
+  const db = await openDatabase(url ?? folder.path)
   after(() => db.close())
-  const indexes = {
-    byEmail: { fields: ['email'] as const, unique: true },
-    byCity: { fields: ['city'] as const },
-  }
-  const users = db.keyspace('users', { key: utf8, value: structured<User>(), indexes })
-  const balances = db.keyspace('balances', { key: utf8, value: u64 })
-  const counters = db.keyspace('counters', { key: utf8, value: u64 })
-  const events = db.keyspace('events', { key: utf8, value: structured() })
   const customers = new Customers(count)
+  // The calls are the same in both layouts, so the types treat a tuple as the text that it replaces.
+  const keyOf = (text: string): string => (partitioned ? ([customers.tenantOf(text), text] as never) : text)
+  const keys = (partitioned ? { key: tuple(), partitioned } : { key: utf8 }) as { key: typeof utf8 }
+  const users = db.keyspace('users', {
+    ...keys,
+    value: structured<User>(),
+    indexes: { byEmail: { fields: ['email'], unique: true }, byCity: { fields: ['city'] } },
+  })
+  const balances = db.keyspace('balances', { ...keys, value: u64 })
+  const counters = db.keyspace('counters', { ...keys, value: u64 })
+  const events = db.keyspace('events', { ...keys, value: structured() })
+  const put = ([id, user]: [string, User]): Promise<unknown> => users.put(keyOf(id), user)
   for (let first = 0; first < count; first += loadedAtOnce) {
     const [ofUsers, ofBalances] = [users.batch(), balances.batch()]
     for (let number = first; number < Math.min(count, first + loadedAtOnce); number++) {
-      ofUsers.put(customers.idOf(number), customers.userOf(number))
-      ofBalances.put(customers.idOf(number), openingBalance)
+      ofUsers.put(keyOf(customers.idOf(number)), customers.userOf(number))
+      ofBalances.put(keyOf(customers.idOf(number)), openingBalance)
     }
     await Promise.all([ofUsers.commit(), ofBalances.commit()])
   }
@@ -56,18 +67,20 @@ export async function orbitkvShop(checkout: string, place: Place, count: number,
       return sum
     },
     calls: {
-      get: async () => assert.ok((await users.get(customers.anyId()))?.joined instanceof Date),
-      'look-up': async () => assert.ok(await users.index('byEmail').get(customers.anyEmail())),
+      get: async () => assert.ok((await users.get(keyOf(customers.anyId())))?.joined instanceof Date),
+      'look-up': async () => assert.ok(await users.index('byEmail').get(keyOf(customers.anyEmail()))),
       async page() {
-        const { entries } = await users.index('byCity').page({ prefix: customers.anyCity(), limit: pageEntries })
+        const { entries } = await users.index('byCity').page({ prefix: keyOf(customers.anyCity()), limit: pageEntries })
         assert.equal(entries.length, pageEntries)
       },
-      insert: () => users.put(...customers.newUser()),
-      merge: () => users.merge(customers.anyId(), (user) => ({ ...user!, visits: user!.visits + 1 })),
-      increment: () => counters.increment(customers.anyId()),
-      'hot increment': () => counters.increment(customers.idOf(0)),
+      count: async () => assert.equal(await users.index('byCity').count(), count),
+      overwrite: () => put(customers.movedUser()),
+      insert: () => put(customers.newUser()),
+      merge: () => users.merge(keyOf(customers.anyId()), (user) => ({ ...user!, visits: user!.visits + 1 })),
+      increment: () => counters.increment(keyOf(customers.anyId())),
+      'hot increment': () => counters.increment(keyOf(customers.idOf(0))),
       transfer() {
-        const [payer, payee] = customers.anyPair()
+        const [payer, payee] = customers.anyPair().map(keyOf)
         return db.transact(async (tx) => {
           const accounts = balances.in(tx)
           const [paying, paid] = [await accounts.get(payer), await accounts.get(payee)]
@@ -77,7 +90,7 @@ export async function orbitkvShop(checkout: string, place: Place, count: number,
       },
       batch() {
         const batch = events.batch()
-        for (const [id, event] of customers.newEvents()) batch.put(id, event)
+        for (const [id, event] of customers.newEvents()) batch.put(keyOf(id), event)
         return batch.commit()
       },
     },
@@ -97,8 +110,15 @@ async function startServers(
     const { nodes } = await new TestCluster({ after }).start(() => ({ launcher: program, nodeFlags: sourceFlags }))
     return { url: nodes[0].url, pids: nodes.map(({ pid }) => pid) }
   }
-  const workers = `--workers=${place === 'one worker' ? 1 : 2}`
-  const flags = ['--data', folder, '--json', '--http-port=0', '--redis-port=0', '--metrics-port=0', workers]
+  const flags = [
+    '--data',
+    folder,
+    '--json',
+    '--http-port=0',
+    '--redis-port=0',
+    '--metrics-port=0',
+    ...serverFlags[place],
+  ]
   const child = spawn(process.execPath, [...sourceFlags, program, 'serve', ...flags], {
     stdio: ['ignore', 'pipe', 'inherit'],
   })

@@ -67,6 +67,11 @@ export async function postgresqlShop(count: number, callers: number, after: Afte
         const rows = await sql`select id, doc from users where city = ${customers.anyCity()} order by id limit 20`
         assert.equal(rows.map(({ doc }) => revived(doc)).length, pageEntries)
       },
+      count: async () =>
+        assert.equal(Number((await sql`select count(*) from users where city >= 'city'`)[0].count), count),
+      overwrite: () =>
+        sql`insert into users ${sql(rowOf(...customers.movedUser()))}
+            on conflict (id) do update set email = excluded.email, city = excluded.city, doc = excluded.doc`,
       insert: () => sql`insert into users ${sql(rowOf(...customers.newUser()))}`,
       merge: () =>
         sql.begin(async (tx) => {

@@ -4,6 +4,8 @@ export const callNames = [
   'get',
   'look-up',
   'page',
+  'count',
+  'overwrite',
   'insert',
   'merge',
   'increment',
@@ -31,32 +33,60 @@ export interface User {
   readonly visits: number
   readonly joined: Date
   readonly bio: string
+  readonly orders?: readonly { readonly item: string; readonly price: { readonly cents: number } }[]
 }
 
 export const openingBalance = 1_000_000
 export const pageEntries = 20
 export const batchEntries = 10
 const usersPerCity = 100
+const citiesPerTenant = 2
 
-/** Makes the records of one contestant, and chooses those that its calls use. */
+/** Makes the records of one contestant, and chooses those that its calls use. Every call but the count stays within one tenant. */
 export class Customers {
   readonly count: number
+  readonly #tenants: number
+  readonly #cities: number
   #next: number
   #nextEvent = 0
 
   constructor(count: number) {
     this.count = this.#next = count
+    this.#tenants = Math.floor(count / usersPerCity / citiesPerTenant)
+    this.#cities = this.#tenants * citiesPerTenant
   }
 
   idOf(number: number): string {
     return `u${String(number).padStart(8, '0')}`
   }
 
-  /** About 250 bytes. */
+  /** The tenant of an id, an email address or a city, which each contain a number. */
+  tenantOf(text: string): string {
+    return `t${Number(/\d+/.exec(text)![0]) % this.#tenants}`
+  }
+
+  /** Most have about 250 bytes. One in ten has about 2 KB, with accents and nested objects. */
   userOf(number: number): User {
-    const city = `city${number % Math.floor(this.count / usersPerCity)}`
+    const city = `city${number % this.#cities}`
     const joined = new Date(1.7e12 + number)
-    return { email: this.#emailOf(number), city, name: `Customer ${number}`, visits: 0, joined, bio: 'x'.repeat(127) }
+    const user = {
+      email: this.#emailOf(number),
+      city,
+      name: `Customer ${number}`,
+      visits: 0,
+      joined,
+      bio: 'x'.repeat(127),
+    }
+    if (Math.imul(number, 0x9e3779b1) >>> 0 > 2 ** 32 / 10) return user
+    const orders = Array.from({ length: 20 }, (_, at) => ({ item: `Thé n° ${at}`, price: { cents: number + at } }))
+    return { ...user, bio: 'Née à Besançon, vit à Zürich. '.repeat(30), orders }
+  }
+
+  /** An existing user, with any city of its tenant and the same email address. */
+  movedUser(): [id: string, user: User] {
+    const number = below(this.count)
+    const city = `city${(number + this.#tenants * below(citiesPerTenant)) % this.#cities}`
+    return [this.idOf(number), { ...this.userOf(number), city }]
   }
 
   anyId(): string {
@@ -68,13 +98,15 @@ export class Customers {
   }
 
   anyCity(): string {
-    return `city${below(Math.floor(this.count / usersPerCity))}`
+    return `city${below(this.#cities)}`
   }
 
   /** Two ids in order, so that row locks cannot deadlock. */
   anyPair(): string[] {
-    const first = below(this.count)
-    return [first, (first + 1 + below(this.count - 1)) % this.count].map((number) => this.idOf(number)).sort()
+    const users = usersPerCity * citiesPerTenant
+    const [tenant, first] = [below(this.#tenants), below(users)]
+    const ranks = [first, (first + 1 + below(users - 1)) % users]
+    return ranks.map((rank) => this.idOf(rank * this.#tenants + tenant)).sort()
   }
 
   newUser(): [id: string, user: User] {
@@ -83,8 +115,9 @@ export class Customers {
   }
 
   newEvents(): [id: string, event: { kind: string; page: string; at: number }][] {
+    const tenant = below(this.#tenants)
     return Array.from({ length: batchEntries }, () => {
-      const at = this.#nextEvent++
+      const at = this.#nextEvent++ * this.#tenants + tenant
       return [this.idOf(at), { kind: 'view', page: '/tea', at }]
     })
   }

@@ -49,6 +49,17 @@ export async function sqliteShop(count: number, after: After): Promise<Shop> {
         )
         assert.equal(rows.map(userIn).length, pageEntries)
       },
+      count: () => assert.equal(sql("select count(*) n from users where city >= 'city'").get()!.n, count),
+      overwrite() {
+        const [id, user] = customers.movedUser()
+        const update = 'email = excluded.email, city = excluded.city, doc = excluded.doc'
+        sql(`insert into users values (?, ?, ?, ?) on conflict (id) do update set ${update}`).run(
+          id,
+          user.email,
+          user.city,
+          JSON.stringify(user),
+        )
+      },
       insert: () => insert(...customers.newUser()),
       merge: () =>
         atomically(() => {

@@ -10,6 +10,8 @@ const labels: Readonly<Record<CallName, string>> = {
   get: 'Get a record',
   'look-up': 'Look up a unique value',
   page: 'Read a page of 20 from an index',
+  count: 'Count all entries of an index',
+  overwrite: 'Overwrite a record',
   insert: 'Insert with two indexes',
   merge: 'Read and change a record',
   increment: 'Increment a counter',
@@ -23,6 +25,12 @@ type Column = readonly [heading: string, run: RunName, part: string]
 const served: Column = ['PostgreSQL, 32 callers', 'application', 'served']
 const alone: Column = ['PostgreSQL, one caller', 'application', 'one-caller']
 const embedded: Column = ['SQLite, 32 callers', 'application', 'embedded']
+
+const sharded: readonly Column[] = [
+  ['Two workers', 'shards', 'two-workers'],
+  ['Two workers, partitioned', 'shards', 'two-workers-partitioned'],
+  ['Three nodes', 'shards', 'three-nodes'],
+]
 
 export const applicationBars: readonly Bar[] = callNames.flatMap((name) =>
   [served, alone, embedded].map(([peer, run, part]) => ({
@@ -40,7 +48,7 @@ function ratioRows(cells: CellsByRun, columns: readonly Column[]): string[][] {
       labels[name],
       ...columns.map(([, run, part]) => cells[run].ratio(`${part} | ${name} | *`)),
     ]),
-    ['Geometric mean', ...columns.map(([, run, part]) => meanOf(cells[run], part))],
+    ['Geometric mean, without the count', ...columns.map(([, run, part]) => meanOf(cells[run], part))],
   ]
 }
 
@@ -73,10 +81,20 @@ export const applicationTables: Readonly<Record<string, (cells: CellsByRun) => T
   'application-shards': (cells) => ({
     caption:
       'Every ratio is to one PostgreSQL server without replicas. The workers and nodes share its two cores, and have 32 callers.',
-    rows: ratioRows(cells, [
-      ['One worker, 128 callers', 'shards', 'many-callers'],
-      ['Two workers', 'shards', 'two-workers'],
-      ['Three nodes', 'shards', 'three-nodes'],
-    ]),
+    rows: ratioRows(cells, [['One worker, 128 callers', 'shards', 'many-callers'], ...sharded]),
   }),
+
+  'application-costs': (cells) => {
+    const columns: Column[] = [['One worker', 'application', 'served'], ...sharded]
+    return {
+      caption: 'This is the CPU time that all servers together spend on one call, with 32 callers.',
+      rows: [
+        ['Call', ...columns.map(([heading]) => heading)],
+        ...callNames.map((name) => [
+          labels[name],
+          ...columns.map(([, run, part]) => cells[run].value(`${part} | * | ${name} | OrbitKV server µs`, 'µs')),
+        ]),
+      ],
+    }
+  },
 }

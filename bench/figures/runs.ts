@@ -19,13 +19,13 @@ const table = {
     args: 'application --part served,one-caller,embedded --keys 20000 --rounds 3',
     trialArgs: '--keys 2000',
     peers: ['PostgreSQL', 'node:sqlite'],
-    seconds: 330,
+    seconds: 400,
   },
   shards: {
-    args: 'application --part many-callers,two-workers,three-nodes --keys 20000 --rounds 3',
+    args: 'application --part many-callers,two-workers,two-workers-partitioned,three-nodes --keys 20000 --rounds 3',
     trialArgs: '--keys 2000',
     peers: ['PostgreSQL'],
-    seconds: 360,
+    seconds: 560,
   },
   embedded: {
     args: 'engines --part core --peers lmdb,lmdb-c,rocksdb-cpp,sqlite --keys 500000 --rounds 3',
