@@ -27,7 +27,10 @@ for (const [name, authority] of Object.entries(authorities)) {
     const socket = connect(server.port, '127.0.0.1')
     t.after(() => {
       socket.destroy()
-      return server.close()
+      const closed = server.close()
+      // A graceful stop waits for its client until the clock has moved on.
+      clock.advance(60_000)
+      return closed
     })
     let input = Buffer.of()
     socket.on('data', (bytes: Buffer) => {
