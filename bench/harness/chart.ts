@@ -108,7 +108,9 @@ function axisOf(rows: readonly Row[], left: number, right: number): Axis {
 
 function gridOf({ low, high, xOf }: Axis, bottom: number): string[] {
   // Where the labels would overlap, some powers of two are left out.
-  const stride = Math.ceil((`1/${2 ** -low}`.length * characterWidth) / (xOf(2) - xOf(1)))
+  const stride = Math.ceil(
+    (Math.max(`1/${2 ** -low}`.length, `${2 ** high}x `.length) * characterWidth) / (xOf(2) - xOf(1)),
+  )
   const powers = Array.from({ length: high - low + 1 }, (_, step) => low + step)
   const ratios = powers.filter((power) => power % stride === 0).map((power) => 2 ** power)
   return ratios.flatMap((ratio) => [
