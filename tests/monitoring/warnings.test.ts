@@ -126,6 +126,7 @@ test('a failing audit log, a lost backup target and a new store beside old backu
   renameSync(join(folder, 'volume'), join(folder, 'data'))
 
   env.ORBIT_BACKUP_TARGET = ''
+  await assert.rejects(serve('--workers=2'), /cli\.not_sharded/)
   await assert.rejects(serve(), /backup\.target is no longer set/)
   write('orbit.toml', '[backup]\ntarget = ""\n')
   await (await serve()).stop()

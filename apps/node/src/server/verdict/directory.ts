@@ -109,7 +109,9 @@ function compare(config: Configuration, facts: Facts | undefined, isNew: boolean
     warnings.push({ kind: 'backups-lost', key: 'backup.target', text })
   }
   const ofLayout = layoutRefusal(config, facts)
-  const ofSettings = creationRefusal(config, facts, isNew) ?? backupsRefusal(config, facts)
+  // A node that is started without its configuration lacks its backup target too, and the coordinator is the cause to name.
+  const ofBackups = ofLayout === undefined ? backupsRefusal(config, facts) : undefined
+  const ofSettings = creationRefusal(config, facts, isNew) ?? ofBackups
   return {
     refusals: [
       ...(ofLayout ? [{ ...ofLayout, cause: 'layout' as const }] : []),
