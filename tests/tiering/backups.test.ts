@@ -147,21 +147,29 @@ for (const [lost, pattern] of Object.entries({ 'cold copy': 'cold/*', piece: 'da
   })
 }
 
-for (const [harm, apply] of Object.entries({ damaged: fs.truncateSync, missing: fs.rmSync })) {
-  test(`a backup fails while the tier catalog is ${harm}, and has the cold values after a repair`, async (t) => {
-    const { folder, data, cold, target, options, backUp, read } = await setUp(t)
-    apply(`${data}/tiers`)
-    const before = fs.globSync(`${target}/**`)
-    for (const kind of ['full', 'incremental'] as const)
-      await assert.rejects(backUp(kind), { code: 'backup.cold_unlisted' })
-    assert.deepEqual(fs.globSync(`${target}/**`), before)
-    await withStore(data, options, (store) => tiersOf(store).repair())
-    await backUp('full')
-    fs.rmSync(cold, { recursive: true })
-    await restore(target, `${folder}/restored`)
-    assert.equal(await read(`${folder}/restored`, {}), value)
-  })
-}
+test('a backup fails while the tier catalog is damaged, and has the cold values after a repair', async (t) => {
+  const { folder, data, cold, target, options, backUp, read } = await setUp(t)
+  fs.truncateSync(`${data}/tiers`)
+  const before = fs.globSync(`${target}/**`)
+  for (const kind of ['full', 'incremental'] as const)
+    await assert.rejects(backUp(kind), { code: 'backup.cold_unlisted' })
+  assert.deepEqual(fs.globSync(`${target}/**`), before)
+  await withStore(data, options, (store) => tiersOf(store).repair())
+  await backUp('full')
+  fs.rmSync(cold, { recursive: true })
+  await restore(target, `${folder}/restored`)
+  assert.equal(await read(`${folder}/restored`, {}), value)
+})
+
+test('without the tier catalog, a backup still knows the size of a copy, and replaces one that is cut short', async (t) => {
+  const { folder, data, cold, target, backUp, read, copies } = await setUp(t)
+  fs.rmSync(`${data}/tiers`)
+  fs.truncateSync(copies()[0], 100)
+  await backUp('full')
+  fs.rmSync(cold, { recursive: true })
+  await restore(target, `${folder}/restored`)
+  assert.equal(await read(`${folder}/restored`, {}), value)
+})
 
 test('a backup that cannot read the cold tier fails', async (t) => {
   const { folder, data } = await setUp(t)

@@ -12,14 +12,14 @@
  */
 
 import { day, hasCode, OrbitError, second, total } from '@orbitkv/base'
-import type { HeldColdObject, HeldFile, TieredHold } from '@orbitkv/engine'
+import type { HeldColdObject, HeldFile, Pace, TieredHold } from '@orbitkv/engine'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock, Disk } from '@orbitkv/runtime'
 import { UpkeepJob } from '@orbitkv/runtime'
 import { markBackedUp } from './backed-up.ts'
 import { assertNotBehind, hasLeft } from './behind.ts'
 import { Chain, type Continuation, continuation, logEndOf } from './chain.ts'
-import { copyColdObjects, findUncopied } from './cold.ts'
+import { coldObjectsOf, copyColdObjects, findUncopied } from './cold.ts'
 import { copyRanges, type FileRange } from './copy.ts'
 import { findDivergence, findLag, joinLags, withFirstChain } from './divergence.ts'
 import { backupErrors } from './errors.ts'
@@ -98,14 +98,39 @@ export interface BackupReport {
 
 /** Backs up a store. A failure leaves the target unchanged, except for pieces that the next backup reuses or pruning removes. */
 export async function backUp(source: BackupSource, options: BackupOptions): Promise<BackupReport> {
-  const hold = await source.holdFiles()
+  for (;;) {
+    const hold = await source.holdFiles()
+    try {
+      const report = await new Backup(hold, options).run()
+      if (report !== undefined) return report
+    } catch (error) {
+      if (hasCode(error, 'objects.stopped')) throw backupErrors.stopped({}, error)
+      throw error
+    } finally {
+      await hold.release()
+    }
+    const rate = new CopyRate(options.clock, options.bytesPerSecond ?? 0, Number.POSITIVE_INFINITY)
+    await readSource(options, rate, (pace) => hold.findCold?.(() => pace(0)))
+  }
+}
+
+/** Lets the store read its own data at the pace of the backup. */
+async function readSource(
+  { clock, signal }: BackupOptions,
+  { limit, share }: CopyRate,
+  read: (pace: Pace) => Promise<void> | undefined,
+): Promise<void> {
+  const upkeep = new UpkeepJob(clock, { limit, share, signal })
   try {
-    return await new Backup(hold, options).run()
+    await read(async (bytes) => {
+      await upkeep.rest(bytes)
+      if (signal?.aborted === true) throw backupErrors.stopped()
+    })
   } catch (error) {
-    if (hasCode(error, 'objects.stopped')) throw backupErrors.stopped({}, error)
-    throw error
-  } finally {
-    await hold.release()
+    if (signal?.aborted === true && hasCode(error, 'engine.closed')) throw backupErrors.stopped({}, error)
+    if (!(error instanceof OrbitError) || error.code !== 'engine.corrupt') throw error
+    const { file, offset, problem } = error.details
+    throw backupErrors.source_damaged({ file, offset, problem }, error)
   }
 }
 
@@ -118,8 +143,6 @@ class Backup {
   #divergence: Divergence | undefined
   #lag: Lag | undefined
   #coldObjects: readonly HeldColdObject[] = []
-  /** Whether this store has had cold objects, and must therefore have a tier catalog. */
-  #needsCatalog = false
   #coldBytesCopied = 0
 
   constructor(hold: BackupHold, options: BackupOptions) {
@@ -127,12 +150,14 @@ class Backup {
     this.#options = options
     this.#kind = options.kind ?? 'incremental'
     // Cold objects are released once their marker is older than every scheduled backup, and the clock may have jumped since.
-    const markedAt = options.isScheduled ? hold.cold?.markedAt : undefined
+    const markedAt = options.isScheduled ? hold.markedAt : undefined
     this.#startedAt = Math.min(options.clock.now(), markedAt ?? Number.POSITIVE_INFINITY)
   }
 
-  async run(): Promise<BackupReport> {
+  /** Resolves to undefined if the store must first be searched for its cold objects, which an archive does not need. */
+  async run(): Promise<BackupReport | undefined> {
     const { vault, disk, kind = 'incremental' } = this.#options
+    if (kind !== 'archive' && this.#hold.findCold !== undefined) return undefined
     const { storeId } = this.#hold
     const { chain: given, watchesTarget, signal } = this.#options
     const isCurrent = given?.storeId === storeId && !(watchesTarget && (await given.isOvertaken(vault, signal)))
@@ -147,7 +172,6 @@ class Backup {
     const found = continuation(disk, chain, this.#hold)
     // The files of an adopted copy are not those of its chain, even if its log has moved beyond that chain's end.
     const how = found === 'gap' && !this.#options.isReplica && hasLeft(this.#hold, newest) ? 'diverged' : found
-    this.#needsCatalog = how !== 'diverged' && !this.#options.isReplica && chain.coldObjectIds.size > 0
     if (how === 'diverged') this.#divergence = await findDivergence(disk, this.#hold, chain.manifests, this.#startedAt)
     else this.#lag = await findLag(disk, this.#hold, newest)
     // An adopted copy applies from its adoption, whatever it wrote before.
@@ -193,12 +217,13 @@ class Backup {
     return this.#hold.position > before.end.position
   }
 
-  async #make(chain: Chain, kind: BackupKind, how: Continuation, because: string): Promise<BackupReport> {
+  async #make(chain: Chain, kind: BackupKind, how: Continuation, because: string): Promise<BackupReport | undefined> {
     if (kind !== 'archive') this.#options.onBase?.()
+    if (kind !== 'archive' && this.#hold.findCold !== undefined) return undefined
     const sequence = nextSequence(kind, chain.sequence)
     const known = kind === 'full' ? new PieceIndex() : chain.pieces
     const missing = this.#missing(known, kind === 'archive')
-    if (kind !== 'archive') this.#coldObjects = this.#listColdObjects()
+    if (kind !== 'archive') this.#coldObjects = this.#listColdObjects(chain)
     // An archive that precedes a full backup must not release the files, because the full backup still reads them.
     const isLast = kind !== 'archive' || this.#kind !== 'full'
     if (isLast) await this.#release(this.#hold.files.filter((file) => !missing.some((range) => range.file === file)))
@@ -207,28 +232,17 @@ class Backup {
     return kind === 'archive' ? end() : this.#exclusive(end)
   }
 
-  #listColdObjects(): readonly HeldColdObject[] {
-    const { cold } = this.#hold
-    if (cold === undefined && !this.#needsCatalog) return []
-    const objects = cold?.objects()
-    if (objects === undefined) throw backupErrors.cold_unlisted({ problem: cold === undefined ? 'missing' : 'damaged' })
-    return objects
+  /** Earlier backups may know the size and checksum of an object that the tier catalog has lost. */
+  #listColdObjects(chain: Chain): readonly HeldColdObject[] {
+    const objects = this.#hold.listCold === undefined ? [] : this.#hold.listCold()
+    if (objects === undefined) throw backupErrors.cold_unlisted()
+    const earlier = new Map(coldObjectsOf(chain.manifests).map((one) => [one.id, one]))
+    return objects.map((one) => (one.bytes === 0 && earlier.get(one.id)) || one)
   }
 
   /** Only its backend can verify a table's file. It does so just before the copy, which then finds the file cached. */
-  async #checkTable(file: HeldFile, { limit, share }: CopyRate): Promise<void> {
-    const { clock, signal } = this.#options
-    const upkeep = new UpkeepJob(clock, { limit, share, signal })
-    try {
-      await this.#hold.verify?.([file], async (bytes) => {
-        await upkeep.rest(bytes)
-        if (signal?.aborted === true) throw backupErrors.stopped()
-      })
-    } catch (error) {
-      if (!(error instanceof OrbitError) || error.code !== 'engine.corrupt') throw error
-      const { file, offset, problem } = error.details
-      throw backupErrors.source_damaged({ file, offset, problem }, error)
-    }
+  #checkTable(file: HeldFile, rate: CopyRate): Promise<void> {
+    return readSource(this.#options, rate, (pace) => this.#hold.verify?.([file], pace))
   }
 
   #exclusive<Result>(run: () => Promise<Result>): Promise<Result> {

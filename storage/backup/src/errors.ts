@@ -54,6 +54,10 @@ export const backupErrors = defineErrors('backup', {
     retry: 'no',
     text: 'the backups in {where} have {recorded}, but {given} was given; supply the key of that target, or use a new target',
   },
+  keep_lost: {
+    retry: 'no',
+    text: 'the record of the retention period in {where} was damaged, so backups go on but none is deleted; set backup.keep, and restart the server',
+  },
   behind: {
     retry: 'no',
     text: 'this store is an old copy: it lacks writes of backup {sequence} in {where}, which was made at {time} and reaches revision {revision}; get them with `orbit restore --take-over` into an empty directory, give them up with `orbit backup adopt --data DIRECTORY --to TARGET`, or give the copy a target of its own',
@@ -69,7 +73,7 @@ export const backupErrors = defineErrors('backup', {
   },
   cold_unlisted: {
     retry: 'no',
-    text: "the store's tier catalog is {problem}, so the backup would lack the cold values; earlier backups are intact: run `orbit tier repair`",
+    text: "the store's tier catalog is damaged, so the backup cannot check the cold values; earlier backups are intact: run `orbit tier repair`",
   },
   source_short: { retry: 'no', text: '{file} is truncated at byte {offset} of {bytes}; run `orbit verify`' },
   shard_missing: { retry: 'no', text: '{where} has no backup of shard {shard}, so the restore would lack keys' },

@@ -10,7 +10,6 @@ import {
   type CommittedBatch,
   type Engine,
   type EngineStats,
-  type EngineTiers,
   engineErrors,
   type Fault,
   type FilesHold,
@@ -75,7 +74,7 @@ export class LogEngine extends LogState implements Engine {
   readonly name = 'mmap'
   readonly capabilities: Capabilities = { versions: true, durable: true, truncate: true, compaction: true }
   readonly replication: LogReplication | undefined
-  readonly tiers: EngineTiers
+  readonly tiers: LogTiers
   readonly #options: LogEngineOptions
   readonly #log: Log
   readonly #batches: BatchLog
@@ -121,6 +120,7 @@ export class LogEngine extends LogState implements Engine {
       index,
       maintenance: this.#maintenance,
       horizon: () => this.#horizon,
+      assertOpen: () => this.assertOpen(),
       assertWritable,
     })
     if (options.replica === true) this.replication = new Shipping({ disk, log, batches, engine: this, onSealed })
@@ -328,10 +328,12 @@ export class LogEngine extends LogState implements Engine {
     const { disk, path, clock, reader } = this.#options
     if (reader === undefined) await this.sync()
     else if (this.#faults[0] !== undefined) throw engineErrors.corrupt({ ...this.#faults[0] })
-    const position = Math.min(this.#batches.durablePosition, this.publishedPosition)
-    const [newest] = this.#batches.walk(position - 1)
-    const hold = this.#maintenance.held.hold(position, newest, this.timeAt(this.oldestRevision))
-    return markCopied(hold, { disk, path, time: clock.now() })
+    const take = (): FilesHold => {
+      const position = Math.min(this.#batches.durablePosition, this.publishedPosition)
+      const [newest] = this.#batches.walk(position - 1)
+      return this.#maintenance.held.hold(position, newest, this.timeAt(this.oldestRevision))
+    }
+    return markCopied(take, { disk, path, clock, references: this.tiers.references })
   }
 
   stats(): EngineStats {

@@ -13,7 +13,6 @@ import {
   type CommittedBatch,
   type Engine,
   type EngineStats,
-  type EngineTiers,
   engineErrors,
   type Fault,
   type FilesHold,
@@ -85,7 +84,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     scansToCount: true,
   }
   readonly replication: LogReplication | undefined
-  readonly tiers: EngineTiers | undefined
+  readonly tiers: TableTiers | undefined
   readonly #options: TableEngineOptions
   readonly #log: Log
   readonly #batches: BatchLog
@@ -128,7 +127,16 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     const { files } = stored.table
     const flush = (): Promise<number> => this.#maintenance.flush()
     const compact = (garbageBytes: number): Promise<number> => this.#maintenance.compactTable(garbageBytes)
-    this.tiers = files && new TableTiers({ stored, files, flush, compact, assertWritable: () => this.assertWritable() })
+    this.tiers =
+      files &&
+      new TableTiers({
+        stored,
+        files,
+        flush,
+        compact,
+        isWritable: () => this.#isWritable,
+        assertWritable: () => this.assertWritable(),
+      })
     if (options.replica) this.replication = new Shipping({ disk, log, batches, engine: this, onSealed })
   }
 
@@ -457,7 +465,12 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     // A backup of a damaged store would displace valid backups.
     const damage = this.stored.damage ?? (mayWrite === false ? this.#faults[0] : undefined)
     if (damage !== undefined) throw engineErrors.corrupt({ ...damage })
-    return markCopied(await this.#maintenance.holdFiles(this.name), { disk, path, time: clock.now() })
+    return markCopied(() => this.#maintenance.holdFiles(this.name), {
+      disk,
+      path,
+      clock,
+      references: this.tiers?.references,
+    })
   }
 
   stats(): EngineStats {

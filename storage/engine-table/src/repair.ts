@@ -113,7 +113,14 @@ async function salvage(path: string, options: SalvageTableOptions, table: Table 
     const stored = new StoredVersions(table)
     const revision = Math.max(meta?.revision ?? 0, base.revision)
     const time = Math.max(meta?.time ?? 0, base.time)
-    stored.write(new TableBatch(), { ...copyMeta(stored.meta), ...counts, position, revision, time })
+    stored.write(new TableBatch(), {
+      ...copyMeta(stored.meta),
+      ...counts,
+      position,
+      revision,
+      time,
+      mayHaveCold: undefined,
+    })
     await table.flush()
     const contents = { generation: generation + 1, oldestRevision: kept.revision, logStart: 1, base, sorted: [] }
     await stageSegmentManifest(disk, shardDirectoryOf(target), storeId, contents)

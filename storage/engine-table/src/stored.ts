@@ -49,6 +49,8 @@ export interface Meta {
   /** No undo entry has an earlier revision. */
   undoFrom: number
   keyspaces: Record<number, KeyCounts>
+  /** Whether a version may be cold. Undefined if only a scan can tell, as in a table of release 0.10.0 or earlier. */
+  mayHaveCold?: boolean | undefined
 }
 
 export interface Entry {
@@ -83,7 +85,7 @@ export class StoredVersions {
   constructor(table: Table) {
     this.table = table
     const text = table.get(metaKey, 0, 1)
-    this.meta = { ...emptyMeta, ...(text && (JSON.parse(decodeText(text)) as Meta)) }
+    this.meta = { ...emptyMeta, ...(text ? (JSON.parse(decodeText(text)) as Meta) : { mayHaveCold: false }) }
   }
 
   /** Writes a batch together with the metadata that results from it. */

@@ -5,6 +5,7 @@
 
 import {
   type ColdReader,
+  ColdReferences,
   type ColdWriter,
   type Cutoff,
   type EngineTiers,
@@ -34,10 +35,16 @@ export interface TableTiersOptions {
   readonly flush: () => Promise<unknown>
   /** Compacts the table, given an estimate of its garbage. */
   readonly compact: (garbageBytes: number) => Promise<unknown>
+  readonly isWritable: () => boolean
   readonly assertWritable: () => void
 }
 
 export class TableTiers implements EngineTiers {
+  readonly references = new ColdReferences({
+    // A node of release 0.10.0 moves values without changing the metadata, which it may have got with a snapshot.
+    mayHavePointers: (isTiered) => isTiered || this.#options.stored.meta.mayHaveCold !== false,
+    scan: (pause) => this.#findObjects(pause, async () => {}),
+  })
   readonly #options: TableTiersOptions
   /** The estimated size on disk. */
   #replacedBytes = 0
@@ -56,7 +63,8 @@ export class TableTiers implements EngineTiers {
     await ((swapAsync && files.replaceAsync?.(path, swapAsync)) ?? files.replace(path, swap))
   }
 
-  async offload({ revision }: Cutoff, writer: ColdWriter, pause: Pause): Promise<void> {
+  async offload({ revision }: Cutoff, untracked: ColdWriter, pause: Pause): Promise<void> {
+    const writer = this.references.track(untracked)
     await this.#flush()
     const { table } = this.#options.stored
     const { diskBytes } = table.stats()
@@ -100,15 +108,31 @@ export class TableTiers implements EngineTiers {
   }
 
   async referencedObjects(pause: Pause): Promise<Set<string>> {
+    const objects = await this.#findObjects(pause, () => this.#flush())
+    this.references.reset(objects)
+    return objects
+  }
+
+  async #findObjects(pause: Pause, afterSection: () => Promise<void>): Promise<Set<string>> {
     const objects = new Set<string>()
     // Scan in this order, since an overwrite moves a pointer from the first section to the second.
     for (const first of [section.live, section.undo]) {
       for await (const versions of this.#slices(first, pause)) {
         for (const version of versions) if (version.isCold) objects.add(pointerOf(version).object)
       }
-      await this.#flush()
+      await afterSection()
     }
+    await this.#recordScan(objects.size > 0)
     return objects
+  }
+
+  /** A table without cold versions is then not scanned again. */
+  async #recordScan(mayHaveCold: boolean): Promise<void> {
+    const { stored, isWritable } = this.#options
+    const isNews = (): boolean =>
+      isWritable() && stored.meta.mayHaveCold !== true && stored.meta.mayHaveCold !== mayHaveCold
+    if (isNews()) await stored.table.ready?.()
+    if (isNews()) stored.write(new TableBatch(), { ...copyMeta(stored.meta), mayHaveCold })
   }
 
   /** The versions of a section. Those of `undo` have no usable key. */
@@ -136,7 +160,7 @@ export class TableTiers implements EngineTiers {
         if (current?.revision !== version.revision || current.version !== version.version) return
         putVersion(batch, scratchKey, setKeyOf(section.live, version), version)
       })
-      stored.write(batch, copyMeta(stored.meta))
+      stored.write(batch, { ...copyMeta(stored.meta), mayHaveCold: true })
     })
   }
 

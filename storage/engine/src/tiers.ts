@@ -26,16 +26,12 @@ export interface HeldColdObject {
 export interface TieredHold extends FilesHold {
   /** Present if the store is open with its tiers. */
   readonly readCold?: Tiering['readObject'] | undefined
-  /** Present if the store has a tier catalog. */
-  readonly cold?: {
-    /**
-     * Lists the cold objects that the held files may point to, according to the current tier catalog. Returns undefined
-     * if the catalog is damaged.
-     */
-    objects(): HeldColdObject[] | undefined
-    /** The time of the marker that protects the objects. */
-    readonly markedAt?: number
-  }
+  /** Present if the store may point to cold objects, but has not been searched for them. Call it, and hold the files again. */
+  readonly findCold?: (pause: Pause) => Promise<void>
+  /** Lists the cold objects that the held files may point to. Returns undefined if the tier catalog is damaged. */
+  readonly listCold?: () => HeldColdObject[] | undefined
+  /** The time of the marker that protects those objects. */
+  readonly markedAt?: number | undefined
 }
 
 /** The boundary of the data to move: everything written up to `time`. `revision` is the same point as a revision. */

@@ -7,6 +7,7 @@
 import { MiB } from '@orbitkv/base'
 import {
   type ColdReader,
+  ColdReferences,
   type ColdWriter,
   type Cutoff,
   type EngineTiers,
@@ -28,10 +29,15 @@ export interface LogTiersOptions {
   readonly index: VersionIndex
   readonly maintenance: Maintenance
   readonly horizon: () => Horizon
+  readonly assertOpen: () => void
   readonly assertWritable: () => void
 }
 
 export class LogTiers implements EngineTiers {
+  readonly references = new ColdReferences({
+    mayHavePointers: () => this.#sorted().some(({ mayHaveColdValues }) => mayHaveColdValues),
+    scan: async (pause) => unionOf(await this.#objectsBySegment(pause, 'current')),
+  })
   readonly #options: LogTiersOptions
   /**
    * Per segment: the cold storage objects that it refers to, and whether it has values that could move there. These
@@ -59,7 +65,8 @@ export class LogTiers implements EngineTiers {
     })
   }
 
-  async offload(cutoff: Cutoff, writer: ColdWriter, pause: Pause): Promise<void> {
+  async offload(cutoff: Cutoff, untracked: ColdWriter, pause: Pause): Promise<void> {
+    const writer = this.references.track(untracked)
     for (const segment of this.#sorted(cutoff.revision)) {
       let isMovable = this.#hasMovableValues.get(segment)
       if (isMovable === undefined) {
@@ -75,7 +82,7 @@ export class LogTiers implements EngineTiers {
 
   async recall(reader: ColdReader, pause: Pause): Promise<void> {
     for (;;) {
-      const objects = await this.#objectsBySegment(pause)
+      const objects = await this.#objectsBySegment(pause, 'durable')
       const segments = [...objects].filter(([, found]) => found.size > 0)
       if (segments.length === 0) return
       for (const [segment] of segments) await this.#rewrite(segment, recaller(reader), pause)
@@ -83,23 +90,26 @@ export class LogTiers implements EngineTiers {
   }
 
   async referencedObjects(pause: Pause): Promise<Set<string>> {
-    return new Set([...(await this.#objectsBySegment(pause)).values()].flatMap((objects) => [...objects]))
+    const objects = unionOf(await this.#objectsBySegment(pause, 'durable'))
+    this.references.reset(objects)
+    return objects
   }
 
   /**
    * Returns the objects in cold storage that each sorted segment refers to. It repeats until the result covers the
    * segments that exist at a moment when no compaction is running.
    */
-  async #objectsBySegment(pause: Pause): Promise<Map<Segment, ReadonlySet<string>>> {
+  async #objectsBySegment(pause: Pause, state: 'current' | 'durable'): Promise<Map<Segment, ReadonlySet<string>>> {
     const { maintenance, assertWritable } = this.#options
     for (;;) {
       const segments = await maintenance.exclusive(async () => {
         // The caller may delete any other object, so a crash must not bring back the inputs of a pending compaction.
-        await maintenance.commitNow()
+        if (state === 'durable') await maintenance.commitNow()
         return this.#sorted().filter(({ mayHaveColdValues }) => mayHaveColdValues)
       })
       // Fail if the store is damaged or a write has failed: it may hold pointers to cold storage that this scan misses.
-      assertWritable()
+      if (state === 'durable') assertWritable()
+      else this.#options.assertOpen()
       const unknown = segments.filter((segment) => !this.#objects.has(segment))
       if (unknown.length === 0) return new Map(segments.map((segment) => [segment, this.#objects.get(segment)!]))
       for (const segment of unknown) {
@@ -146,6 +156,7 @@ export class LogTiers implements EngineTiers {
     const { log, maintenance } = this.#options
     const blocks = new Blocks({ bytesMax: 1 * MiB })
     return maintenance.exclusive(async () => {
+      this.#options.assertOpen()
       if (log.segments[segment.number] !== segment) return
       await checkSegment(segment, segment.end, {
         windows: log.windows,
@@ -164,4 +175,8 @@ export class LogTiers implements EngineTiers {
       })
     })
   }
+}
+
+function unionOf(objectsBySegment: ReadonlyMap<Segment, ReadonlySet<string>>): Set<string> {
+  return new Set([...objectsBySegment.values()].flatMap((objects) => [...objects]))
 }
