@@ -14,6 +14,7 @@ import {
   backupErrors,
   type Chain,
   cyclesPerCheck,
+  keepOf,
   type Manifest,
   type OwnerRecord,
   removeSuperseded,
@@ -204,8 +205,8 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
   }
 
   async #keepFrom(): Promise<number> {
-    const { target, config, claim } = this.#options
-    const keepMs = (await claim?.())?.keep ?? config.keep
+    const { target, top, config, claim } = this.#options
+    const keepMs = keepOf(await claim?.(), config.keep, top.where)
     if (target === undefined || this.#member === undefined) return this.shard.clock.now() - keepMs
     const keepFrom = await keepFromOf(this.shard, target, this.#member, keepMs)
     // The schedule of a single server counts its chains itself. The newest chain always stays.
@@ -271,7 +272,8 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     if (target === undefined || claim === undefined) return
     try {
       const record = await claim()
-      const options = { clock: this.shard.clock, keepMs: record.keep ?? config.keep, signal: this.#recording.signal }
+      const keepMs = keepOf(record, config.keep, target.top.where)
+      const options = { clock: this.shard.clock, keepMs, signal: this.#recording.signal }
       const backups = total(await prunePredecessors(target, record, options), 'backupsRemoved')
       if (backups > 0) logger.tell('info', 'old backups of former owners removed', { backups })
     } catch (error) {

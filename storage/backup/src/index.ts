@@ -23,7 +23,7 @@ export {
   type Unreadable,
 } from './manifest.ts'
 export { Miss, retryMisses } from './miss.ts'
-export { type OwnerRecord, Ownership, type RetentionPolicy } from './owner.ts'
+export { keepOf, type OwnerRecord, Ownership, type RetentionPolicy } from './owner.ts'
 export { describeMoment, endOf, holds, type Moment, planFork, type RestorePlan, reaches, seenIn } from './plan.ts'
 export {
   anchorsOf,

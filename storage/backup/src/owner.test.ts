@@ -87,6 +87,44 @@ test('a damaged record admits only the store with the newest backup, which repla
   }
 })
 
+async function damageRecord({ vault }: Fixture): Promise<void> {
+  await vault.objects.put((await vault.keys('owner/')).at(-1)!, Buffer.from('damaged'))
+}
+
+test('the replacement of a damaged record keeps the predecessors, and takes no default for its retention', async (t) => {
+  const fixture = await opened(t, 1)
+  const { storeId } = (await fixture.backUp('full')).chain
+  await ownershipOf(fixture).transfer(a, b)
+  await ownershipOf(fixture).claim(a, { keep: day })
+  await ownershipOf(fixture).transfer(storeId, a)
+  await ownershipOf(fixture).claim(storeId, { keep: 365 * day })
+  const claim = (keep?: number) => ownershipOf(fixture).claim(storeId, { keep, fullEvery: day }, 30 * day)
+  for (const replace of [() => claim(), () => ownershipOf(fixture).transfer(storeId)]) {
+    await damageRecord(fixture)
+    for (const { keep, predecessors } of [await replace(), await claim()])
+      assert.deepEqual([keep, predecessors], [undefined, [a, b]])
+    assert.equal((await claim(365 * day)).keep, 365 * day)
+    assert.equal((await claim()).keep, 365 * day)
+  }
+})
+
+test('a running server restores the retention that it has read, or that its settings name', async (t) => {
+  const fixture = await opened(t, 1)
+  const { storeId } = (await fixture.backUp('full')).chain
+  const [configured, plain] = [ownershipOf(fixture), ownershipOf(fixture)]
+  await configured.claim(storeId, { keep: 365 * day })
+  await plain.claim(storeId, {}, 30 * day)
+  await damageRecord(fixture)
+  fixture.clock.advance(hour)
+  assert.equal((await plain.claim(storeId, {}, 30 * day)).keep, 365 * day)
+  for (const key of await fixture.vault.keys('owner/')) await fixture.vault.objects.delete(key)
+  fixture.clock.advance(hour)
+  assert.equal((await plain.claim(storeId, {}, 30 * day)).keep, 365 * day)
+  await damageRecord(fixture)
+  assert.equal((await ownershipOf(fixture).claim(storeId)).keep, undefined)
+  assert.equal((await configured.claim(storeId, { keep: 365 * day })).keep, 365 * day)
+})
+
 test('the record costs an incremental backup two requests', async (t) => {
   const fixture = await opened(t, 1)
   const claim = (id: string) => ownershipOf(fixture).claim(id)

@@ -5,6 +5,7 @@
  * 1. The record with the highest number names the only store, sharded directory or cluster that may write, and its key.
  * 2. A record is written by a conditional create, and never changes. Of two that claim a target together, one is refused.
  * 3. Only `transfer` changes the owner, and nothing changes the key.
+ * 4. No default replaces a retention period that was lost with its record.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -19,6 +20,8 @@ import { type FoundSet, findSets, type RepositoryAt } from './survey.ts'
 export interface RetentionPolicy {
   readonly keep?: number | undefined
   readonly fullEvery?: number | undefined
+  /** Set if a damaged record may have had a `keep`, until an operator names one again. */
+  readonly isKeepLost?: true | undefined
 }
 
 export interface OwnerRecord extends RetentionPolicy {
@@ -32,6 +35,9 @@ export interface OwnerRecord extends RetentionPolicy {
   readonly time: number
 }
 
+/** What a record hands on to the next. */
+type Contents = Omit<OwnerRecord, 'format' | 'number' | 'key' | 'time'>
+
 const ownerPrefix = 'owner/'
 const noKey = 'none'
 /** The shards of a worker, and the steps of one backup, share a successful claim for this long. */
@@ -44,6 +50,8 @@ export class Ownership {
   #claim: { readonly owner: string; readonly atMs: number; readonly record: Promise<OwnerRecord> } | undefined
   /** Nodes whose settings differ would otherwise add a record with each backup. */
   #hasRecordedPolicy = false
+  /** The record that the last claim or transfer ended with. */
+  #last: OwnerRecord | undefined
 
   /** Without `at`, the backups of shards are known only by their names. */
   constructor(top: BackupRepository, clock: Clock, at?: RepositoryAt) {
@@ -66,13 +74,14 @@ export class Ownership {
   claim(owner: string, policy: RetentionPolicy = {}, keepDefault?: number): Promise<OwnerRecord> {
     const atMs = this.#clock.monotonic()
     if (this.#claim?.owner === owner && atMs - this.#claim.atMs < claimMsMax) return this.#claim.record
-    const record = this.#update(async (current) => {
+    const record = this.#update(owner, async (current, former) => {
       await this.#admit(owner, current)
-      const { keep = current?.keep ?? keepDefault, fullEvery = current?.fullEvery } = policy
+      const isKeepLost = policy.keep === undefined ? former?.isKeepLost : undefined
+      const { keep = isKeepLost ? undefined : (former?.keep ?? keepDefault), fullEvery = former?.fullEvery } = policy
       const isSame = this.#hasRecordedPolicy || (keep === current?.keep && fullEvery === current?.fullEvery)
-      return current !== undefined && isSame
+      return current !== undefined && isSame && isKeepLost === current.isKeepLost
         ? undefined
-        : { owner, predecessors: current?.predecessors ?? [], keep, fullEvery }
+        : { owner, predecessors: former?.predecessors ?? [], keep, fullEvery, isKeepLost }
     })
     const claim = { owner, atMs, record }
     this.#claim = claim
@@ -93,7 +102,7 @@ export class Ownership {
    */
   transfer(owner: string, source?: string): Promise<OwnerRecord> {
     this.#claim = undefined
-    return this.#update(async (current) => {
+    return this.#update(owner, async (current, former) => {
       if (current !== undefined) this.#assertKey(current)
       const sets = source === undefined ? await findSets(this.#top, this.#at) : []
       // The backups of the owner, or else of some set, must open with the key.
@@ -101,10 +110,10 @@ export class Ownership {
       if (current === undefined && deciding.length > 0 && deciding.every(({ keyError }) => keyError))
         throw deciding[0].keyError
       const readable = sets.filter(({ keyError }) => !keyError).map(({ id }) => id)
-      const former = [source ?? [], current?.owner ?? [], current?.predecessors ?? [], readable].flat()
-      const predecessors = [...new Set(former)].filter((id) => id !== owner)
+      const others = [source ?? [], former?.owner ?? [], former?.predecessors ?? [], readable].flat()
+      const predecessors = [...new Set(others)].filter((id) => id !== owner)
       if (current?.owner === owner && predecessors.length === current.predecessors.length) return undefined
-      return { owner, predecessors, keep: current?.keep, fullEvery: current?.fullEvery }
+      return { owner, predecessors, keep: former?.keep, fullEvery: former?.fullEvery, isKeepLost: former?.isKeepLost }
     })
   }
 
@@ -136,20 +145,26 @@ export class Ownership {
     if (key !== keyId) throw backupErrors.other_key({ where, recorded: describe(key), given: describe(keyId) })
   }
 
-  /** `next` returns the contents of the next record, or undefined to keep the current one. */
+  /**
+   * `next` returns the contents of the next record, or undefined to keep the current one. `former` is the current record, or what
+   * is known of it if it is lost or damaged.
+   */
   async #update(
-    next: (
-      current: OwnerRecord | undefined,
-    ) => Promise<Omit<OwnerRecord, 'format' | 'number' | 'key' | 'time'> | undefined>,
+    owner: string,
+    next: (current: OwnerRecord | undefined, former: Contents | undefined) => Promise<Contents | undefined>,
   ): Promise<OwnerRecord> {
     for (let numberMin = 0; ; ) {
       const { number, record: current } = await this.#newest(numberMin)
-      const contents = await next(current)
-      if (contents === undefined) return current!
+      const contents = await next(current, current ?? (await this.#salvage(number, owner)))
+      if (contents === undefined) {
+        this.#last = current
+        return current!
+      }
       const { keyId: key = noKey } = this.#top
       const record = { format: formatVersion, number: number + 1, key, time: this.#clock.now(), ...contents }
       try {
         await this.#top.createClear(recordKey(record.number), record)
+        this.#last = record
         return record
       } catch (error) {
         if (!hasCode(error, 'objects.exists')) throw error
@@ -157,6 +172,16 @@ export class Ownership {
         numberMin = record.number
       }
     }
+  }
+
+  /** An earlier record still names predecessors. Its `keep` says nothing, since the damaged one may have raised it. */
+  async #salvage(damaged: number, owner: string): Promise<Contents | undefined> {
+    if (this.#last?.owner === owner && this.#last.number >= damaged) return this.#last
+    if (damaged === 0) return undefined
+    let earlier: OwnerRecord | undefined
+    for (const number of await this.#numbers()) if (number < damaged) earlier ??= await this.#readRecord(number)
+    const predecessors = [earlier?.owner ?? [], earlier?.predecessors ?? []].flat().filter((id) => id !== owner)
+    return { owner, predecessors, fullEvery: earlier?.fullEvery, isKeepLost: true }
   }
 
   async #newest(numberMin: number): Promise<{ number: number; record: OwnerRecord | undefined }> {
@@ -180,6 +205,12 @@ export class Ownership {
       throw error
     }
   }
+}
+
+/** The period by which a server prunes. Throws `backup.keep_lost`. */
+export function keepOf(recorded: RetentionPolicy | undefined, configured: number, where: string): number {
+  if (recorded?.isKeepLost === true) throw backupErrors.keep_lost({ where })
+  return recorded?.keep ?? configured
 }
 
 /** A target without a record belongs to the set that made its newest backup. `sets` has that one first. */

@@ -16,7 +16,7 @@ import { CheckPace } from './check-pace.ts'
 import type { BackupConfig } from './config.ts'
 import { backupErrors } from './errors.ts'
 import type { BackupKind, Manifest } from './manifest.ts'
-import type { RetentionPolicy } from './owner.ts'
+import { keepOf, type RetentionPolicy } from './owner.ts'
 import { type PruneReport, pruneBackups } from './prune.ts'
 import type { BackupRepository } from './repository.ts'
 
@@ -299,7 +299,7 @@ export class BackupSchedule {
     const { signal } = this.#stop
     this.#fullsAtMs.push(clock.monotonic())
     try {
-      const keepMs = (await claim?.(storeId))?.keep ?? config.keep
+      const keepMs = keepOf(await claim?.(storeId), config.keep, vault.where)
       const chainsMin = isStandalone ? this.#chainsMin(keepMs) : 0
       const keepFrom = await this.#options.keepFrom?.()
       const report = await pruneBackups({ vault, clock, storeId, keepMs, keepFrom, chainsMin, signal })

@@ -130,6 +130,23 @@ test('under such a clock, the count follows the retention period that the target
   assert.equal((await fixture.vault.manifests(await pickStore(fixture.vault, undefined))).length, 4)
 })
 
+test('a schedule deletes nothing by its default once the recorded retention is lost, and says so', async (t) => {
+  const fixture = await opened(t)
+  const { vault, clock } = fixture
+  const { storeId } = (await fixture.backUp('full')).chain
+  await new Ownership(vault, clock).claim(storeId, { keep: 365 * day })
+  await vault.objects.put('owner/000000000001', Buffer.from('damaged'))
+  const claim: Claim = () => new Ownership(vault, clock).claim(storeId, {}, hour)
+  const { schedule, events } = scheduleOf(fixture, vault, { fullEvery: hour, keep: hour }, claim)
+  for (let count = 0; count < 3; count++) {
+    clock.stepWall(day)
+    await schedule.request('full')
+  }
+  assert.equal((await vault.manifests(storeId)).length, 4)
+  const codes = events.flatMap((event) => (event.kind === 'failed' ? Object(event.error).code : []))
+  assert.deepEqual(codes, Array(3).fill('backup.keep_lost'))
+})
+
 test('an incremental backup reads each manifest of its chain once, also if it was given the chain', async (t) => {
   const fixture = await opened(t)
   await fixture.backUp('full')
