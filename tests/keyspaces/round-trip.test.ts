@@ -161,18 +161,29 @@ async function travel(t: TestContext, seed: number, format: string, placesIn: (f
     assert.deepEqual(new Set(original[name] as []), new Set(records.map(({ key, value }) => ({ key, value }))), name)
   const exportOf = async (place: string) => {
     await orbit(place, 'export', `all.${format}`, '--force')
-    // A server takes a time to live, so an expiry moves by the duration of the request.
-    const named = (time: string) => (Math.abs(Number(time) - start - 5 * hour) < hour / 12 ? 'EXPIRY' : time)
-    return readFileSync(join(folder, `all.${format}`), 'utf8').replace(/\b\d{13}\b/g, named)
+    const expiries: number[] = []
+    const text = readFileSync(join(folder, `all.${format}`), 'utf8').replace(/\b\d{13}\b/g, (time) => {
+      const setAt = Number(time) - 5 * hour
+      if (setAt < start || setAt > Date.now()) return time
+      expiries.push(Number(time))
+      return 'EXPIRY'
+    })
+    return { text, expiries }
   }
-  const file = await exportOf('first')
-  assert.equal(
-    file.match(/EXPIRY/g)?.length,
-    model.flatMap(({ records }) => records.filter((one) => one.expires)).length,
-  )
+  let file = await exportOf('first')
+  assert.equal(file.expiries.length, model.flatMap(({ records }) => records.filter((one) => one.expires)).length)
   for (const place of await placesIn(folder)) {
+    const importStart = Date.now()
     await orbit(place, 'import', `all.${format}`)
-    assert.equal(await exportOf(place), file, place)
+    // HTTP takes a time to live, so an expiry moves by the duration of its request.
+    const movedMsMax = place === 'shared' || place.startsWith('http') ? Date.now() - importStart : 0
+    const before = file
+    file = await exportOf(place)
+    assert.equal(file.text, before.text, place)
+    for (const [index, time] of file.expiries.entries()) {
+      const movedMs = time - before.expiries[index]
+      assert.ok(movedMs >= 0 && movedMs <= movedMsMax, `an expiry in ${place} has moved by ${movedMs} ms`)
+    }
     // Only a server opens a directory with several shards, so its export stands for it in the next place.
     if (place !== 'sharded') assert.deepEqual(await read(pathOf(place), model), original, place)
   }
