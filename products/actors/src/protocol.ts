@@ -137,6 +137,8 @@ export interface DeliverRequest extends ActorName {
   readonly messages: readonly Message[]
   /** `DeliverReply.tried` of the last delivery. */
   readonly tried?: number | undefined
+  /** The next messages after `tried`, if that lies beyond `messages`. They can only overtake the first message. */
+  readonly later?: readonly Message[] | undefined
 }
 
 export interface DeliverReply {

@@ -67,10 +67,14 @@ export async function deliverChannel(
   const peer = suffix.slice(channelTag.length)
   const target = parsePeer(peer)
   const { reservations } = environment.runs
-  const { messages, areExpired, isHeld } = await loadAndRun(shard, () => {
+  const { messages, later, areExpired, isHeld } = await loadAndRun(shard, () => {
     const oldest = oldestMessages(environment, address, peer)
     if (oldest.isHeld) reservations.watch(address, peer, () => environment.onScheduled(dueKeyOf(timer.dueAt, timerKey)))
-    return oldest
+    const hasTriedAll = timer.tried !== undefined && timer.tried >= (oldest.messages.at(-1)?.sequence ?? Infinity)
+    return {
+      ...oldest,
+      later: hasTriedAll ? oldestMessages(environment, address, peer, timer.tried).messages : undefined,
+    }
   })
   if (isHeld) return 'parked'
   const method = areExpired ? undefined : messages.at(0)?.method
@@ -85,7 +89,9 @@ export async function deliverChannel(
     return 'parked'
   }
   const reply: DeliverReply | undefined =
-    method === undefined ? { done: messages.length } : await send(environment, address, target, messages, timer.tried)
+    method === undefined
+      ? { done: messages.length }
+      : await send(environment, address, target, { messages, later, tried: timer.tried })
 
   await loadAndRun(shard, () => {
     const batch = new Batch(environment)
@@ -98,8 +104,9 @@ export async function deliverChannel(
     }
     const left = environment.records.count('outbox', address.range(peer))
     const tried = reply === undefined ? timer.tried : reply.tried
-    // A message that was added during this delivery may be a signal.
-    const hasUntried = reply?.tried !== undefined && reply.tried !== timer.tried && left > messages.length
+    // A message that did not fit into this delivery, or was added during it, may be a signal.
+    const hasUntried =
+      reply?.tried !== undefined && oldestMessages(environment, address, peer, reply.tried, 1).messages.length > 0
     const isPostponed = (reply === undefined || tried !== undefined) && !hasUntried
     const waitMs = isPostponed ? postponementMs(timer.delays) : (reply?.retryMs ?? 0)
     const next = { dueAt: batch.now + waitMs, delays: isPostponed ? timer.delays + 1 : 0, tried }
@@ -119,20 +126,20 @@ export function isPending({ records }: Environment, request: PendingRequest): bo
   return records.has('outbox', new ActorAddress(request).key(peerSuffix(request.receiver), request.sequence))
 }
 
-/** The oldest messages from one sender to one receiver. Either all of those returned have expired, or none has. */
+/** The oldest messages from one sender to one receiver that follow the number `after`. Either all of those returned have expired, or none has. */
 function oldestMessages(
   { records, owner, runs }: Environment,
   address: ActorAddress,
   peer: string,
+  after?: number,
+  limit = messagesPerDeliveryMax,
 ): { messages: Message[]; areExpired: boolean; isHeld: boolean } {
   const reserved = runs.reservations.limitOf(address, peer)
   const messages: Message[] = []
   let areExpired: boolean | undefined
   let bytes = 0
-  for (const { key, header, text } of records.range('outbox', {
-    ...address.range(peer),
-    limit: messagesPerDeliveryMax,
-  })) {
+  const range = { ...address.range(peer), ...(after !== undefined && { gte: address.key(peer, after + 1) }), limit }
+  for (const { key, header, text } of records.range('outbox', range)) {
     const sequence = sequenceOf(key)
     const isExpired = owner.now() - header.time > messageMs
     areExpired ??= isExpired
@@ -148,12 +155,11 @@ async function send(
   { shard, owner }: Environment,
   { type, id }: ActorName,
   target: ActorName,
-  messages: readonly Message[],
-  tried: number | undefined,
+  delivery: Pick<DeliverRequest, 'messages' | 'later' | 'tried'>,
 ): Promise<DeliverReply | undefined> {
   // A message must not be sent while a leader change can still undo it.
   if (!owner.settled) await shard.commit()
-  const request: DeliverRequest = { kind: 'deliver', ...target, sender: { type, id }, messages, tried }
+  const request: DeliverRequest = { kind: 'deliver', ...target, sender: { type, id }, ...delivery }
   try {
     return await callActor<DeliverReply>(shard.router, request, { idempotent: true })
   } catch (error) {
@@ -202,8 +208,7 @@ async function runMessages(
       const attempt = typeof result === 'string' ? undefined : activations.find(address)?.attemptOf(guard.identity)
       const mayStall = attempt !== undefined && shard.router.clusterVersion >= clusterVersions.heldRuns
       if (mayStall && (await Promise.race([attempt.stalled, result])) === true) {
-        await overtake(activations, address, request, message, inboxMs)
-        const reply = { done, tried: request.messages.at(-1)!.sequence }
+        const reply = { done, tried: await overtake(activations, address, request, message, inboxMs) }
         if (!isFirst) return reply
         answer(reply)
         endMs = Infinity

@@ -12,24 +12,33 @@ import type { Activations } from './activations.ts'
 import { resume } from './environment.ts'
 import type { Guard } from './job.ts'
 
+/** The inbox lists at most this many messages as `passed`. Further ones wait for their turn. */
+const passedMax = 10_000
+
+/** Returns the last sequence number that has had its chance. */
 export async function overtake(
   activations: Activations,
   address: ActorAddress,
-  { sender, messages, tried = 0 }: DeliverRequest,
+  request: DeliverRequest,
   waiting: Message,
   inboxMs: number,
-): Promise<void> {
+): Promise<number> {
   const { environment } = activations
+  const { sender, messages } = request
+  // Behind another message, a signal may find a run that did not exist at its last trial.
+  const { tried = 0, later = [] } = waiting === messages[0] ? request : {}
+  const candidates = [...messages, ...later]
   const key = address.key(peerSuffix(sender))
   const position = (): Headers['inbox'] => environment.records.get('inbox', key)?.header ?? { sequence: 0, attempts: 0 }
-  for (const { sequence, method, args, trace } of messages) {
+  for (const { sequence, method, args, trace } of candidates) {
     const type = environment.registry.find(address.type)
     if (sequence <= Math.max(tried, waiting.sequence) || !type?.isSynchronous(method)) continue
     const guard: Guard = {
       identity: `overtaking ${peerSuffix(sender)} ${sequence}`,
       find() {
-        const { sequence: taken, passed } = position()
-        return taken >= waiting.sequence || passed?.includes(sequence) ? { result: '' } : undefined
+        const { sequence: taken, passed = [] } = position()
+        const isSkipped = taken >= waiting.sequence || passed.length >= passedMax || passed.includes(sequence)
+        return isSkipped ? { result: '' } : undefined
       },
       recordResult(batch) {
         const old = position()
@@ -44,4 +53,5 @@ export async function overtake(
     }
     resume(environment)
   }
+  return Math.max(tried, candidates.at(-1)!.sequence)
 }
