@@ -50,6 +50,11 @@ after(async () => {
   rmSync(folder, { recursive: true, force: true })
 })
 
+test('a callee never reads its reentrant caller without the changes before the call', async () => {
+  assert.equal(await outcomeOf(actors.call('hasty', 'parent', 'begin', ['ask'])), 'actors.deadlock')
+  assert.equal(await actors.call('hasty', 'parent', 'begin', ['askInStep']), 1)
+})
+
 test("a signal for the server's whole group does not end a runner", {
   skip: process.platform === 'win32',
 }, async () => {

@@ -2,7 +2,7 @@
 
 import { appendFileSync, existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { defineActor } from 'orbitkv/actors'
+import { type ActorType, defineActor } from 'orbitkv/actors'
 
 const hoard: unknown[] = []
 
@@ -66,6 +66,22 @@ export const Unruly = defineActor({
       while (!existsSync(gate)) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10)
       return ++ctx.state.n
     },
+  },
+})
+
+/** It makes a change, and calls another one that reads it back: directly, or from a step. */
+export const Hasty: ActorType = defineActor({
+  name: 'hasty',
+  reentrant: ['begin'],
+  state: () => ({ n: 0 }),
+  methods: {
+    read: (ctx) => ctx.state.n,
+    async begin(ctx, method: string) {
+      ctx.state.n++
+      return Object(ctx.call(Hasty, 'child'))[method]()
+    },
+    ask: async (ctx) => Object(ctx.call(Hasty, 'parent')).read(),
+    askInStep: async (ctx) => ctx.step('ask', () => Object(ctx.call(Hasty, 'parent')).read(), { attempts: 1 }),
   },
 })
 

@@ -117,6 +117,11 @@ export interface NestedCall extends OutgoingMessage {
   readonly key?: string | undefined
   /** Whether its message or reminder has used its `Draws`, which must then be stored first. */
   readonly hasDrawn?: boolean | undefined
+  /**
+   * Whether a reentrant method has uncommitted changes. It then lets no call in until it commits, since whoever hears of it through
+   * this call would find the state without them.
+   */
+  readonly keepsLock?: boolean | undefined
 }
 
 export interface EntryRequest extends Pick<StepInfo, 'kind' | 'name'> {

@@ -13,7 +13,10 @@ export const actorErrors = defineErrors('actors', {
     retry: 'no',
     text: '{method} of {actor} did not finish within {timeoutMs} ms; its changes were discarded',
   },
-  deadlock: { retry: 'no', text: 'deadlock: {cycle}; use ctx.send, or make one of these methods reentrant' },
+  deadlock: {
+    retry: 'no',
+    text: 'deadlock: {cycle}; use ctx.send, or make one of these methods reentrant and let it make its changes after the call',
+  },
   conflict: {
     retry: 'no',
     text: 'reentrant {method} of {actor} made changes, then waited while another call made its own; make changes after the last wait',

@@ -126,7 +126,7 @@ export class Journal {
   call(message: OutgoingMessage): Promise<unknown> {
     const step = this.steps.current
     if (step !== undefined) {
-      const reply = this.#turn.host.call(placedInStep(message, step))
+      const reply = this.#turn.host.call({ ...placedInStep(message, step), keepsLock: this.#turn.keepsLock })
       return this.wait(reply.then(decodeValue, (error) => Promise.reject(this.#turn.rejections.own(error))))
     }
     const promise: WatchedPromise<unknown> = new WatchedPromise(

@@ -116,6 +116,8 @@ export class NestedCalls {
     const turn = this.#turn
     if (turn.start.run !== undefined && !this.#admitUnsent(turn.start.run.id)) return
     let progress = turn.start.run && { times: this.#times, sent: this.#sent.all }
+    const { hasDrawn } = turn
+    const keepsLock = this.unsent.size > 0 && turn.keepsLock
     for (const [id, call] of this.unsent) {
       if (this.#isHeld(call)) continue
       const { message, resolve, reject } = call
@@ -131,7 +133,7 @@ export class NestedCalls {
         this.#onReply()
       }
       this.inFlight++
-      const sent = turn.host.call({ ...message, ordinal: this.#ordinals?.all[id], hasDrawn: turn.hasDrawn }, progress)
+      const sent = turn.host.call({ ...message, ordinal: this.#ordinals?.all[id], hasDrawn, keepsLock }, progress)
       progress = undefined
       const reply = turn.start.run === undefined ? turn.unlockFor(sent) : sent
       reply.then(

@@ -1,6 +1,7 @@
 /** Collects what a method observes until its next checkpoint. Any method may become a run, so adding to it must be cheap. */
 
-import { assert } from '@orbitkv/base'
+import { assert, hasCode } from '@orbitkv/base'
+import { encodeResult } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { StoredState } from '../code.ts'
@@ -30,6 +31,15 @@ export class Recording {
     this.#bytes += observationBytes + bytes
     if (this.#bytes <= journalBytesMax) this.#observations.push(observation)
     else this.#observations.length = 0
+  }
+
+  /** Records the outputs of the method's schemas. If they cannot be stored, a replay has to apply the schemas again. */
+  addArguments(values: readonly unknown[]): void {
+    try {
+      this.add({ kind: 'args', text: encodeResult(values, 'the argument list') })
+    } catch (error) {
+      if (!hasCode(error, 'actors.not_json') && !hasCode(error, 'actors.too_large')) throw error
+    }
   }
 
   addRead(name: string, value: unknown): void {

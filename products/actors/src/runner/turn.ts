@@ -12,7 +12,7 @@ import { isAsyncFunction } from 'node:util/types'
 import { hasCode } from '@orbitkv/base'
 import { toPlainError } from '@orbitkv/routing'
 import { afterMicrotasks, inMicrotask } from '@orbitkv/runtime'
-import { decodeStored, encodeResult } from '../api/codec.ts'
+import { decodeStored } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
 import { encodeValue } from '../api/json.ts'
 import type {
@@ -126,6 +126,11 @@ export class RunnerTurn implements KeySource {
     return this.stateText !== this.#loadedText
   }
 
+  /** See `NestedCall.keepsLock`. */
+  get keepsLock(): boolean {
+    return this.isReentrant && (this.deletesActor || Boolean(this.#effects?.keys.size) || this.isStateChanged)
+  }
+
   get state(): unknown {
     return this.#holder.state
   }
@@ -193,7 +198,7 @@ export class RunnerTurn implements KeySource {
       if (this.start.trial === 'read') this.hasAssigned = watchAssignments(this)
       const hasSchemas = first === undefined && type.definition.inputs?.[method] !== undefined
       // An async method may change its arguments before it returns. Any other is rarely a run, and should not pay for one.
-      if (hasSchemas && isAsyncFunction(code)) this.#recordArguments(values)
+      if (hasSchemas && isAsyncFunction(code)) this.recording.addArguments(values)
       this.#journal?.state?.given.add('args', values)
       const value =
         run === undefined
@@ -203,7 +208,7 @@ export class RunnerTurn implements KeySource {
         Promise.resolve(value).catch(() => {})
         throw readOnly(this, 'return a promise')
       }
-      if (hasSchemas && isThenable(value) && !isAsyncFunction(code)) this.#recordArguments(values)
+      if (hasSchemas && isThenable(value) && !isAsyncFunction(code)) this.recording.addArguments(values)
       if (isThenable(value) || run !== undefined) return this.#finishLater(value)
       this.#journal?.calls.send()
       return this.#pauses?.isPaused ? this.#finishLater(value) : this.#finish(value)
@@ -459,15 +464,6 @@ export class RunnerTurn implements KeySource {
     if (!hasCode(error, 'actors.run_cancelled')) return false
     const { actor, run } = Object(Object(error).details)
     return run === this.start.run?.id && actor === this.details.actor
-  }
-
-  /** Records the outputs of the method's schemas. If they cannot be stored, a replay has to apply the schemas again. */
-  #recordArguments(values: readonly unknown[]): void {
-    try {
-      this.recording.add({ kind: 'args', text: encodeResult(values, 'the argument list') })
-    } catch (error) {
-      if (!hasCode(error, 'actors.not_json') && !hasCode(error, 'actors.too_large')) throw error
-    }
   }
 
   /** A nested call takes effect even if the method throws right after making it. */

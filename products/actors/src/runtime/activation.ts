@@ -116,7 +116,7 @@ export class Activation {
     const { holder } = this.mailbox
     const callers = this.newcomers.flatMap(({ job }) => job.origin?.chain.at(-1) ?? [])
     return {
-      callees: holder?.turn === undefined || holder.turn.isReentrant ? [] : [...holder.turn.callees],
+      callees: holder?.turn === undefined || holder.turn.letsCallsIn ? [] : [...holder.turn.callees],
       callers,
     }
   }

@@ -25,7 +25,7 @@ export function originOf(attempt: Attempt, turn: ShardTurn, job: Job, { signal }
   }
   const holders = [...(callers ?? []), tokenOf(activation.address, attempt.runId)].slice(-callDepthMax)
   const origin = {
-    chain: turn.isReentrant ? chain : [...chain, { type, id }],
+    chain: turn.letsCallsIn ? chain : [...chain, { type, id }],
     depth: depth + 1,
     holders,
   }

@@ -77,6 +77,9 @@ export class ShardTurn implements TurnHost {
   /** How many of its nested calls have ended. */
   replyCount = 0
   wasSuspended = false
+  /** Set from a call with `NestedCall.keepsLock` until the next commit. */
+  #keepsLock = false
+  #locking: Promise<void> | undefined
   /** Whether it started before its module was replaced. */
   wasCurrent = true
   /** How many checkpoints it has written. */
@@ -137,6 +140,10 @@ export class ShardTurn implements TurnHost {
 
   get isReentrant(): boolean {
     return this.#job.kind === 'method' && this.type.isReentrant(this.method)
+  }
+
+  get letsCallsIn(): boolean {
+    return this.isReentrant && !this.#keepsLock
   }
 
   /** Returns a promise if keys that the method is likely to read are on disk. */
@@ -337,6 +344,7 @@ export class ShardTurn implements TurnHost {
   async call(call: NestedCall, progress?: Progress): Promise<string> {
     const { target, method, args, place = '', step } = call
     this.#enter()
+    this.#keepsLock ||= call.keepsLock === true
     const origin = originOf(this.#attempt, this, this.#job, call)
     this.#callKeys ??= new CallKeys(this.#activation, this)
     const idempotency = this.#callKeys.idempotencyOf(this.#job, call)
@@ -371,15 +379,16 @@ export class ShardTurn implements TurnHost {
 
   suspend(): void {
     if (this.#isEnded) return
-    this.wasSuspended = true
     this.#writes = this.#activation.writes
+    if (this.#keepsLock) return
+    this.wasSuspended = true
     this.#activation.mailbox.leave(this.#attempt)
     if (this.stored?.holdsSteps) this.ring(true)
   }
 
   async resume(yields = false): Promise<{ stored: StoredState | undefined } | undefined> {
     this.#enter()
-    await this.#attempt.retakeLock(yields)
+    await this.#retakeLock(yields)
     this.#enter()
     for (const step of this.#activation.eraseOldKeys()) {
       await step
@@ -419,10 +428,17 @@ export class ShardTurn implements TurnHost {
     })
   }
 
+  /** A nested call and the end of a pause may both wait for the lock. */
+  #retakeLock(yields: boolean): Promise<void> | undefined {
+    this.#locking ??= this.#attempt.retakeLock(yields)?.then(() => (this.#locking = undefined))
+    return this.#locking
+  }
+
   /** Of the calls that a run sends together, only the first has `progress`. */
   async #send(request: CallRequest, call: NestedCall, progress: Progress | undefined): Promise<string> {
     const { shard, owner } = this.#environment
     const { stored } = this
+    if (this.#keepsLock && this.#activation.mailbox.holder !== this.#attempt) await this.#retakeLock(false)
     if (stored !== undefined && stored.phase !== 'active' && call.step === undefined) {
       const checked = loadAndRun(shard, () => this.#checkCancelled(request, call, progress !== undefined))
       if (checked !== undefined) await checked
@@ -548,6 +564,7 @@ export class ShardTurn implements TurnHost {
       if (this.#attempt.isAborted) throw this.#ended
       const continuation = writeCheckpoint(this.#attempt, this, checkpoint, mayYield)
       this.checkpoints++
+      if (checkpoint.earlyResults === undefined) this.#keepsLock = false
       // Abort in the step of the write, so that nothing is taken for a failure of the turn after it.
       if (continuation instanceof Parked) this.#park(continuation, checkpoint)
       return continuation
