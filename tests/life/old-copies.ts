@@ -17,11 +17,14 @@ export async function putBackCopies(life: Life, change: (life: Life) => Promise<
   const changeAt = random.below(machines.length + 1)
   const first = revisionsOn(machines)
   const copied = new Map<number, number>()
+  // A shard that was split off before its parent was copied needs a copy of its own.
+  const splitOff = new Set<number>()
   const putBacks: (() => void)[] = []
   for (const [index, machine] of machines.entries()) {
     life.tell(`  the disk of ${machine.name} is copied`)
-    for (const [shard, revision] of revisionsOn([machine]))
-      copied.set(shard, Math.max(revision, copied.get(shard) ?? 0))
+    const own = revisionsOn([machine])
+    for (const [shard, revision] of own) copied.set(shard, Math.max(revision, copied.get(shard) ?? 0))
+    for (const { shard, first: slot } of site.slots.ranges) if (own.has(before.shardOfSlot(slot))) splitOff.add(shard)
     putBacks.push(snapshotDisk(machine))
     await clients.write(random.pick([1, 4, 12]))
     if (index === changeAt) await change(life)
@@ -33,7 +36,7 @@ export async function putBackCopies(life: Life, change: (life: Life) => Promise<
   // A fault may have called for another cluster or other machines, of which there are no copies.
   if (life.primary !== site || site.machines.some((machine) => !machines.includes(machine))) return
   // A shard that has moved between two copies may be in neither, which calls for a recovery.
-  if ([...first.keys()].some((shard) => !copied.has(shard))) return
+  if ([...first.keys(), ...splitOff].some((shard) => !copied.has(shard))) return
   await clients.stop()
   for (const machine of machines) await machine.stop()
   life.tell('  all copies are put back')

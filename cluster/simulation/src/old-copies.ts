@@ -49,7 +49,8 @@ function* readTree(disk: Disk, path: string): Generator<[path: string, bytes?: U
     return yield [path, bytes]
   }
   yield [path]
-  for (const name of names) yield* readTree(disk, `${path}/${name}`)
+  // A directory that `removeDirectory` has renamed counts as gone, with any damage in it.
+  for (const name of names) if (!name.startsWith('removed-')) yield* readTree(disk, `${path}/${name}`)
 }
 
 export async function oldCopyRun(seed: number, options: Partial<SimulationOptions> = {}): Promise<RunResult> {
