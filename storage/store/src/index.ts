@@ -22,7 +22,7 @@ export {
   labelOf,
 } from './keyspaces/declared-index.ts'
 export { directoryEntries, type IndexRecord, indexChange, readDirectory } from './keyspaces/directory.ts'
-export { claimedPuts, type IndexUpdate, keysWithout, suppliedUpdates } from './keyspaces/index-writer.ts'
+export { claimedPuts, fieldKeysOf, type IndexUpdate, keysWithout, suppliedUpdates } from './keyspaces/index-writer.ts'
 export { keyspacesOf } from './keyspaces/keyspaces.ts'
 export { entriesPerRecordMax, entryBytesMax, fieldsMax } from './keyspaces/limits.ts'
 export { countLive } from './keyspaces/reading.ts'

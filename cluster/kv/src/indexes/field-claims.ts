@@ -10,7 +10,7 @@
 import { equalBytes } from '@orbitkv/bytes'
 import { toLatin1 } from '@orbitkv/bytes/portable'
 import type { Shard } from '@orbitkv/shard'
-import { type ShardOwner, type StoreIndex, storeErrors } from '@orbitkv/store'
+import { fieldKeysOf, type ShardOwner, type StoreIndex, storeErrors } from '@orbitkv/store'
 import type { Claim, Keyed, Mutation, WriteResult } from '../messages.ts'
 import { findRecord } from '../reads.ts'
 import { findIndex, indexesOf } from './entries.ts'
@@ -52,9 +52,10 @@ export function fieldClaimsOf(owner: ShardOwner, mutations: readonly Mutation[])
   for (const mutation of lastPerKey(mutations)) {
     const { keyspace, key, place } = mutation
     if (mutation.op !== 'put' || keyspace === undefined) continue
-    for (const { record, functions } of indexesOf(owner, keyspace).filter(isUniqueOfFields)) {
+    for (const unique of indexesOf(owner, keyspace).filter(isUniqueOfFields)) {
+      const { record } = unique
       const index = { name: record.name, version: record.version, isPartial: true }
-      for (const claimed of functions.keysOf(key, mutation.value)) {
+      for (const claimed of fieldKeysOf(unique, key, mutation.value)) {
         const claim = { keyspace, index, claimed, claimant: key, ...(place && { place }) }
         if (names.size === names.add(`${record.id} ${toLatin1(claimed)}`).size) throw notUnique(owner, claim)
         claims.push(claim)
@@ -110,10 +111,10 @@ function notUnique(owner: ShardOwner, { keyspace, index, claimant }: Claim): Err
 export function fieldEntrySizes(owner: ShardOwner, mutation: Mutation): number[] {
   const { keyspace, key } = mutation
   const indexes = keyspace === undefined ? [] : indexesOf(owner, keyspace).filter(({ record }) => record.fields)
-  return indexes.flatMap(({ functions }) => {
+  return indexes.flatMap((index) => {
     const record = findRecord(owner, mutation)
-    const before = record ? functions.storedKeysOf(key, record.bytes, record.valueStart, record.valueBytes) : []
-    const after = mutation.op === 'put' ? functions.keysOf(key, mutation.value) : []
+    const before = record ? index.functions.storedKeysOf(key, record.bytes, record.valueStart, record.valueBytes) : []
+    const after = mutation.op === 'put' ? fieldKeysOf(index, key, mutation.value) : []
     return [...before, ...after].map((indexKey) => indexKey.length + key.length)
   })
 }

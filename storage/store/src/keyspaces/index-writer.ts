@@ -43,6 +43,16 @@ export const suppliedUpdates: WeakMap<Change, readonly IndexUpdate[]> = new Weak
 /** The puts whose unique fields a shard has checked. The store must not refuse one, since its transaction may be decided. */
 export const claimedPuts: WeakSet<Change> = new WeakSet()
 
+const decodedValues = new WeakMap<Uint8Array, unknown>()
+
+/** Like `keysOf` of an index of fields, for bytes that never change. They are decoded once, for all checks and for their put. */
+export function fieldKeysOf(index: StoreIndex, key: Uint8Array, bytes: Uint8Array): Uint8Array[] {
+  const { length } = bytes
+  const value = valueFor(index, { bytes, offset: 0, length, value: decodedValues.get(bytes) })
+  decodedValues.set(bytes, value)
+  return index.functions.keysOf(key, bytes, 0, length, value)
+}
+
 /** The keys that are not among `others`. */
 export function keysWithout(keys: readonly Uint8Array[], others: readonly Uint8Array[]): readonly Uint8Array[] {
   if (keys.length === 0 || others.length === 0) return keys
@@ -72,7 +82,9 @@ export class IndexWriter {
     const name = nameOf(keyspace, key)
     const before = this.#within.has(name) ? this.#within.get(name) : this.#stored(keyspace, key)
     const { value, valueStart, valueEnd } = change
-    const after = kind === 'put' ? { bytes: value, offset: valueStart, length: valueEnd - valueStart } : undefined
+    const length = valueEnd - valueStart
+    const decoded = length === value.length ? decodedValues.get(value) : undefined
+    const after = kind === 'put' ? { bytes: value, offset: valueStart, length, value: decoded } : undefined
     for (const index of indexes) {
       const supplied = index.hasFunctions ? undefined : this.#suppliedFor(change, index)
       const old =
