@@ -105,6 +105,26 @@ test('the calls of one turn share a request, whatever their keyspaces and transa
   assert.deepEqual(await requestsOf(transactions), [read, read, write])
 })
 
+test('the writes of one turn share a request for all shards of a server, and keep their order', async (t) => {
+  const { db, counts, requestsOf, stores } = await start(t, 4)
+  const keys = Array.from({ length: 16 }, (_, at) => `k${at}`)
+  await Promise.all(keys.map((key) => counts.put(key, 0)))
+  const before = stores.map(({ owner }) => owner.revision)
+  const writes = (key: string) => [db.put(key, 'a'), db.batch().put(key, 'b').commit(), counts.increment(key)]
+  assert.deepEqual(await requestsOf(() => Promise.all(keys.flatMap(writes))), [write])
+  assert.ok(stores.every(({ owner }, at) => owner.revision > before[at]))
+  for (const key of keys)
+    assert.deepEqual([Buffer.from((await db.get(key))!).toString(), await counts.get(key)], ['b', 1])
+})
+
+test("a transaction's first get takes one call of its shard", async (t) => {
+  const { db, counts, router } = await start(t, 2)
+  await counts.get('a')
+  const call = t.mock.method(router, 'call')
+  assert.equal(await db.transact((tx) => counts.in(tx).get('a')), 1)
+  assert.equal(call.mock.callCount(), 1)
+})
+
 test('queued merges share one read and one request, and each has its own result and revision', async (t) => {
   const { users, requestsOf } = await start(t)
   const watch = users.watch()

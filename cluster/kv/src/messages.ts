@@ -192,6 +192,11 @@ export interface SnapshotRead<Result = Entry | undefined> {
   readonly result: Result
 }
 
+export interface SnapshotGets {
+  readonly revision: number
+  readonly outcomes: readonly Outcome[]
+}
+
 /** Applies all mutations atomically, in one revision of each shard, if all conditions hold. */
 export interface Write {
   readonly kind: 'write'
@@ -369,6 +374,8 @@ export type KvRequest =
       readonly slot?: number | undefined
       /** The caller applies the revision up to this slot, so the shard refuses if a split has moved it. */
       readonly lastSlot?: number
+      /** Without `time`: at most `partSize` gets to read at that revision. The reply is then a `SnapshotGets`. */
+      readonly gets?: readonly Get[]
     }
   | { readonly kind: 'stats' }
   | {

@@ -1,6 +1,7 @@
 /** What a request of the service reads and writes: its keys, and their slots. */
 
 import { partitionBytesOf, partitionedCodec } from '@orbitkv/codecs'
+import type { SlotMap } from '@orbitkv/routing'
 import type { LockedSlots, Shard } from '@orbitkv/shard'
 import type { Condition, GroupedWrite, GroupMember, Keyed, KvRequest, Write } from './messages.ts'
 import { slotOfRead } from './ranges.ts'
@@ -17,6 +18,7 @@ export function writesOf(request: KvRequest): readonly Write[] {
 
 export function keysOf(request: KvRequest): readonly Keyed[] {
   if (request.kind === 'get') return [request]
+  if (request.kind === 'revision') return request.gets ?? []
   if (request.kind === 'write') return request.mutations
   if (request.kind === 'writes') {
     const { writes } = request
@@ -59,6 +61,20 @@ export function slotsOfParts({ conditions, mutations }: Parts): LockedSlots {
 
 export function firstKeyOf(write: GroupMember): Uint8Array {
   return (isGrouped(write) ? write.mutations[0] : write).key
+}
+
+/**
+ * Whether each shard can get its own writes of a group, given the slots of their first keys. After a split, that could change the
+ * order of a key's writes, if an atomic write has come to span shards and is refused.
+ */
+export function isDivisible(map: SlotMap, writes: readonly GroupMember[], slots: readonly number[]): boolean {
+  if (!writes.some(isGrouped)) return writes.length !== 1
+  const shards = slots.map((slot) => map.shardOfSlot(slot))
+  if (map.version > 1 || shards.every((shard) => shard === shards[0])) return false
+  return writes.every((write, at) => {
+    const own = isGrouped(write) ? slotsOfParts(write) : []
+    return own !== 'all' && own.every((slot) => map.shardOfSlot(slot) === shards[at])
+  })
 }
 
 export function spansSlots(request: KvRequest): boolean {

@@ -1,6 +1,6 @@
 /** The key-value service of one shard. The shard host holds each reply until the data that it read has committed. */
 
-import { hasCode } from '@orbitkv/base'
+import { andThen, type Eventually, hasCode } from '@orbitkv/base'
 import { type At, type Change, gather, Loads, latest, published } from '@orbitkv/engine'
 import { type Call, routingErrors, slotCount } from '@orbitkv/routing'
 import { TimeSlice } from '@orbitkv/runtime'
@@ -46,6 +46,7 @@ import {
   type Outcome,
   replyBytesMax,
   type ShardStats,
+  type SnapshotGets,
   serviceName,
   type Write,
   type WriteGroup,
@@ -275,11 +276,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       case 'keyspaces':
         return listKeyspaces(store.owner, request.name)
       case 'revision':
-        if (request.lastSlot !== undefined && !this.#shard.owns(request.lastSlot)) {
-          throw routingErrors.wrong_shard({ shard: this.#shard.id, slot: request.lastSlot })
-        }
-        if (request.time === undefined) store.owner.catchUpWithExpiry?.()
-        return request.time === undefined ? store.owner.revision : stateAt(store, new Date(request.time)).revision
+        return this.#revision(request, call)
       case 'lease':
         return this.#lease(request)
       case 'stats':
@@ -309,6 +306,21 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   #state(revision: number | undefined, { consistency }: Call): At {
     if (revision !== undefined) return stateAt(this.#shard.store, revision).revision
     return consistency === 'strong' ? latest : published
+  }
+
+  #revision(
+    { time, lastSlot, gets }: Extract<KvRequest, { kind: 'revision' }>,
+    call: Call,
+  ): Eventually<number | SnapshotGets> {
+    const { id, store } = this.#shard
+    if (lastSlot !== undefined && !this.#shard.owns(lastSlot))
+      throw routingErrors.wrong_shard({ shard: id, slot: lastSlot })
+    if (time !== undefined) return stateAt(store, new Date(time)).revision
+    // The gets come first, because they may miss, and catching up may write.
+    const read = gets && this.#batch(gets, call)
+    store.owner.catchUpWithExpiry?.()
+    const { revision } = store.owner
+    return read === undefined ? revision : andThen(read, (outcomes) => ({ revision, outcomes }))
   }
 
   #write(write: Write): WriteResult {

@@ -25,6 +25,7 @@ import {
   type Page,
   type Scan,
   type ShardStats,
+  type SnapshotGets,
   type SnapshotRead,
   serviceName,
   type TokenRequest,
@@ -34,6 +35,8 @@ import {
 } from './messages.ts'
 import { formatPosition, formatSession, type Position, parsePosition, partsWith, revisionOfShard } from './position.ts'
 import { mergePages, slotOfKey, slotOfRange, slotOfRead, type Target, targetsOf, withinReply } from './ranges.ts'
+import { firstKeyOf, isDivisible } from './requests.ts'
+import { partSize } from './slices.ts'
 import { type Revisions, takeSnapshot } from './snapshot.ts'
 import { type StoredGrant, slotOfToken } from './tokens.ts'
 import { type CodecWriter, type Describe, lenientWaitMs, valueCodecsOf } from './value-codecs.ts'
@@ -142,18 +145,8 @@ export class KvSession {
     const slots = gets.map(({ key }) => slotOfKey(key))
     const read = async (target: TimedTarget, own: readonly Get[]): Promise<Outcome<SnapshotRead>[]> => {
       const map = this.#router.slots
-      const request = {
-        kind: 'revision',
-        time: undefined,
-        slot: target.slots[0],
-        lastSlot: map.lastSlotOf(target.shard),
-      } as const
-      const at = await this.#callLeader<number>(target, request)
-      const snapshot = formatPosition(map, new Map([[target.shard, at]]))
-      const outcomes = await this.#batchOn(
-        target,
-        own.map((get) => ({ ...get, at })),
-      )
+      const { revision, outcomes } = await this.#snapshotGets(target, map.lastSlotOf(target.shard), own)
+      const snapshot = formatPosition(map, new Map([[target.shard, revision]]))
       return outcomes.map((one) =>
         'error' in one ? one : { value: { snapshot, result: one.value as Entry | undefined } },
       )
@@ -161,9 +154,23 @@ export class KvSession {
     return this.#onceUp(slots, () => this.#perShard(gets, slots, read))
   }
 
+  async #snapshotGets(target: TimedTarget, lastSlot: number, gets: readonly Get[]): Promise<SnapshotGets> {
+    const request = { kind: 'revision', time: undefined, slot: target.slots[0], lastSlot } as const
+    if (gets.length <= partSize && this.#router.clusterVersion >= clusterVersions.firstGets)
+      return await this.#callLeader(target, { ...request, gets })
+    const revision = await this.#callLeader<number>(target, request)
+    return {
+      revision,
+      outcomes: await this.#batchOn(
+        target,
+        gets.map((get) => ({ ...get, at: revision })),
+      ),
+    }
+  }
+
   /**
-   * Works like `batch`, but writes to different keys may share a revision. With a lane, each is applied only once. A group with
-   * an atomic write is not divided, since that could change the order of a key's writes. It fails with `kv.spans_shards` instead.
+   * Works like `batch`, but writes to different keys may share a revision. With a lane, each is applied only once. A group that
+   * cannot be divided among its shards fails with `kv.spans_shards`.
    */
   writeGroup(writes: readonly GroupMember[], lane: Lane | undefined, order?: Order): Promise<Outcome[]> {
     const hasShards = this.#router.slots.shards.length > 1
@@ -181,8 +188,8 @@ export class KvSession {
         return outcomes
       })
     }
-    const slots = writes.map((write) => slotOfKey(write.op === 'write' ? write.mutations[0].key : write.key))
-    if (writes.length !== 1 && writes.every(({ op }) => op !== 'write')) return this.#perShard(writes, slots, call)
+    const slots = writes.map((write) => slotOfKey(firstKeyOf(write)))
+    if (isDivisible(this.#router.slots, writes, slots)) return this.#perShard(writes, slots, call)
     const send = (map: SlotMap, timeoutMs: number): Promise<Outcome[]> => {
       const shard = map.shardOfSlot(slots[0])
       return call({ shard, slots: slots.filter((slot) => map.shardOfSlot(slot) === shard), timeoutMs })

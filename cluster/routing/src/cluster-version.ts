@@ -18,6 +18,8 @@ export const clusterVersions = {
   fieldIndexes: 9,
   /** A group of writes may have some that span shards. */
   spanningGroups: 9,
+  /** A shard answers a transaction's first gets together with their revision. */
+  firstGets: 9,
   /** Shards list their keyspaces, and the history of a keyspace's record. */
   keyspaceCatalog: 9,
   /** Shards give the versions of Redis keys, with which a read across shards needs no locks. */

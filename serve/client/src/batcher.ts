@@ -1,6 +1,6 @@
 /**
  * Groups the operations issued in one event loop iteration into one batch per shard, kind and set of options. The shards of a
- * standalone server share their batches of reads.
+ * standalone server share their batches, unless there are enough writes to fill those of each shard.
  *
  * A write of a key that is still being written joins the earlier write's batch if that has not been sent. Otherwise it joins
  * a follower: a batch that follows the earlier write's turn (key-turns.ts). The writes of a follower may differ in their timeouts.
@@ -13,7 +13,7 @@ import { Batch, type BatchOptions, type Caller } from './batch.ts'
 import { checkBytes, checkOptions } from './encoding.ts'
 import { needsRegrouping } from './errors.ts'
 import { hashOf, type KeyTurns, Turn } from './key-turns.ts'
-import { batchWeightMax } from './limits.ts'
+import { batchWeightMax, spanningVersionMin } from './limits.ts'
 import { slotOfKey } from './nodes.ts'
 import type { Transport } from './transport.ts'
 import type { Bytes, ReadOptions, WriteOptions } from './types.ts'
@@ -62,10 +62,10 @@ class BatchTurn extends Turn {
   weight = 0
 
   constructor(batch: Batch, group: Group, turns: KeyTurns, last: Turn | undefined) {
-    super(turns, 'shared', last === undefined ? [] : [last])
+    super(turns, 'shared', last ? [last] : [])
     this.batch = batch
     this.group = group
-    this.isFollower = last !== undefined
+    this.isFollower = !!last
   }
 
   hasRoom(weight: number): boolean {
@@ -174,17 +174,19 @@ export class Batcher {
     if (last instanceof BatchTurn && last.hasRoom(weight) && sharedOptionsOf(last.group) === sharedOptionsOf(group)) {
       if (last.isFollower || last.group.options.timeoutMs === options.timeoutMs) return last
     }
-    const { nodes } = this.#transport
-    // In a cluster, a shard without a leader must not delay the reads of another.
-    const isShared = options.kind !== 'write' && nodes.isStandalone
+    const { nodes, callCount } = this.#transport
+    // In a cluster, a shard without a leader must not delay the calls of another.
+    const isShared =
+      nodes.isStandalone &&
+      (options.kind !== 'write' || (callCount <= packedOperationsMax && nodes.version >= spanningVersionMin))
     const range = span ?? (slot === undefined ? '' : isShared ? 0 : nodes.rangeOf(slot))
-    const open = last === undefined ? batches[range] : last.followers?.[range + sharedOptionsOf(group)]
+    const open = last ? last.followers?.[range + sharedOptionsOf(group)] : batches[range]
     if (!isFirst && open?.hasRoom(weight)) return open
     // A full request of scans leaves at once, so that the server reads it while this client decodes other pages.
     if (open && options.kind === 'scan' && this.#unsent.delete(open)) void this.#start(open)
-    const expectedBytes = options.kind === 'write' && last === undefined ? this.#lastWriteBytes : 0
+    const expectedBytes = options.kind === 'write' && !last ? this.#lastWriteBytes : 0
     const turn = new BatchTurn(new Batch(this.#transport, options, slot, expectedBytes), group, this.#turns, last)
-    if (last === undefined) batches[range] = turn
+    if (!last) batches[range] = turn
     else {
       last.followers ??= {}
       last.followers[range + sharedOptionsOf(group)] = turn

@@ -18,7 +18,7 @@ export const attemptsDefault = 100
 export const patientAttempts = 10
 /** The cluster version of release 0.10.0. */
 export const clusterVersionMin = 8
-/** From this version of a cluster on, writes across shards can share a request. */
+/** From this version of a cluster on, writes across shards, and those of different shards, can share a request. */
 export const spanningVersionMin = 9
 export const backoffMsMin = 5
 export const backoffMsMax = 500

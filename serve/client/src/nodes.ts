@@ -99,9 +99,9 @@ export class Nodes {
 
   linkFor(slot: number | undefined): Link {
     const leader = slot === undefined ? undefined : this.#cluster.slots?.[this.rangeOf(slot)]?.leader
-    if (leader === undefined) return this.home
+    if (!leader) return this.home
     const link = this.#verified.get(leader)
-    if (link === undefined && !this.#probed.has(leader)) this.#verify(leader).catch(() => {})
+    if (!link && !this.#probed.has(leader)) this.#verify(leader).catch(() => {})
     return link ?? this.home
   }
 
@@ -113,12 +113,12 @@ export class Nodes {
     const scheme = source.origin.slice(0, source.origin.indexOf('/'))
     const nodes = cluster.nodes.filter(({ url }) => url.startsWith(scheme))
     if (cluster.slots?.length !== this.#cluster.slots?.length) this.#aheadMsByRange.clear()
-    if (cluster.time !== undefined) this.#aheadMs = cluster.time - clock.now()
+    if (cluster.time) this.#aheadMs = cluster.time - clock.now()
     this.#cluster = { ...cluster, nodes }
-    this.isStandalone = cluster.self === undefined
+    this.isStandalone = !cluster.self
     this.#origins = [...new Set([...this.#seeds, ...nodes.map(({ url }) => url)])]
     this.#probed.clear()
-    if (cluster.self !== undefined && !this.#verified.has(cluster.self)) this.#verified.set(cluster.self, source)
+    if (cluster.self && !this.#verified.has(cluster.self)) this.#verified.set(cluster.self, source)
     for (const [origin, link] of this.#links) {
       if (this.#origins.includes(origin) || link === this.home) continue
       this.failOver(link)
@@ -142,7 +142,7 @@ export class Nodes {
   async #verify(node: string): Promise<void> {
     this.#probed.add(node)
     const url = this.#cluster.nodes.find(({ id }) => id === node)?.url
-    if (url === undefined) return
+    if (!url) return
     const link = this.#linkTo(url)
     const { id, self } = await this.#probe(link)
     if (id === this.#cluster.id && self === node && this.#links.get(url) === link) this.#verified.set(node, link)
@@ -159,7 +159,7 @@ export class Nodes {
 export function parseUrls(texts: readonly string[]): URL[] {
   const urls = texts.map((text) => {
     const url = URL.canParse(text) ? new URL(text) : undefined
-    if (url !== undefined && /^https?:$/.test(url.protocol) && url.search === '') return url
+    if (url && /^https?:$/.test(url.protocol) && !url.search) return url
     throw clientErrors.bad_argument({
       name: 'url',
       expected: 'like http://127.0.0.1:8080 or https://user:password@host',

@@ -453,9 +453,8 @@ export class Transport implements Api {
   #learn(link: Link, cluster: ClusterReply): void {
     checkVersion(cluster)
     this.#discoveredAtMs = clock.monotonic()
-    const { slots = [], time } = cluster
     // Even without discovery, the slot ranges are needed to decide which keys can share a batch.
-    this.nodes.update(link, this.#options.discover === false ? { nodes: [], slots, time } : cluster)
+    this.nodes.update(link, this.#options.discover === false ? { ...cluster, nodes: [] } : cluster)
   }
 
   /** Asks a node to describe the cluster. A failure does not count against the nodes in use. */

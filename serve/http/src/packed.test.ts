@@ -122,7 +122,7 @@ test('a body past a limit is refused whole', async (t) => {
   assert.equal(owner.revision, revision)
 })
 
-test('a request with an atomic write is never divided among shards, and runs nothing if it would have to be', async (t) => {
+test('a request runs nothing if one of its atomic writes would have to be divided among shards', async (t) => {
   const shards = await openShards(t, 2)
   const { url } = await serve(t, shards)
   const put = (key: string) => ({ op: 'put', key, value: '' }) as const
