@@ -62,10 +62,10 @@ class BatchTurn extends Turn {
   weight = 0
 
   constructor(batch: Batch, group: Group, turns: KeyTurns, last: Turn | undefined) {
-    super(turns, 'shared', last ? [last] : [])
+    super(turns, 'shared', last === undefined ? [] : [last])
     this.batch = batch
     this.group = group
-    this.isFollower = !!last
+    this.isFollower = last !== undefined
   }
 
   hasRoom(weight: number): boolean {

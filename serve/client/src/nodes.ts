@@ -72,7 +72,7 @@ export class Nodes {
   }
 
   get hasShards(): boolean {
-    return this.#cluster === undiscovered || (this.#cluster.slots?.length ?? 0) > 1
+    return this.#cluster.slots?.length !== 1
   }
 
   /** The index of the slot range that contains a slot. All keys of a range are on one shard. */
