@@ -138,12 +138,15 @@ class Life {
   /** Values of one size give two histories the same offsets, and large ones the same last bytes. */
   write(): Promise<unknown> {
     const random = this.#random
-    this.#writes.set(this.#data, [...(this.#writes.get(this.#data) ?? []), ++this.#writeCount])
     return withStore(this.#data, async (store) => {
+      const { revision } = store.owner
       for (let count = random.between(1, 9); count > 0; count--) {
         const key = `key:${random.between(10, 40)}`
         await (random.chance(8) ? store.delete(key) : store.put(key, String(random.uint32()).padEnd(5000)))
       }
+      // Deleting absent keys writes nothing that a copy could lack.
+      if (store.owner.revision !== revision)
+        this.#writes.set(this.#data, [...(this.#writes.get(this.#data) ?? []), ++this.#writeCount])
     })
   }
 
