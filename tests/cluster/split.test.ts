@@ -74,6 +74,7 @@ test('rebalancing splits a shard under load and keeps every kind of key', { skip
   }
   const keyCount = 5 * names.length
   assert.equal((await redis.scanStream({ count: 20 }).toArray()).flat().length, keyCount)
+  assert.equal(await redis.dbsize(), keyCount)
   await eventually(async () => (await shardLoads(await cluster.admin())).every(({ isSwept }) => isSwept))
   assert.equal(await redis.dbsize(), keyCount)
   await cluster.untilHealthy()

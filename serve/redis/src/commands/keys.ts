@@ -137,9 +137,23 @@ export const keyCommands: readonly CommandSpec[] = [
     complexity: 'O(1)',
     summary: 'Counts the keys of the current database.',
     syntax: '',
-    run: (call) => call.reply.integer(call.owner.count(redisKeyspace)),
+    run: countKeys,
   },
 ]
+
+function countKeys(call: Call): void {
+  if (call.server.shard.hosted?.ownership?.isSwept === false) sliced(countOwnKeys)(call)
+  else call.reply.integer(call.owner.count(redisKeyspace))
+}
+
+function* countOwnKeys({ owner, reply, server }: Call, pace: Pace): Steps {
+  let count = 0
+  for (const { bytes, keyStart, keyBytes } of owner.range(redisKeyspace, {})) {
+    if (!isLeftOver(server.shard, bytes, keyStart, keyStart + keyBytes)) count++
+    if (pace.isOver(keyBytes)) yield
+  }
+  reply.integer(count)
+}
 
 function randomKey({ owner, random, reply, server }: Call): void {
   for (let tries = 0; tries < randomTriesMax; tries++) {

@@ -33,9 +33,12 @@ export function hasLostSession({ hosted }: LocalShard, seen: number | undefined)
   return seen !== undefined && hosted !== undefined && hasLostRevision(hosted, seen)
 }
 
-/** Whether a split has moved the key to another shard, and this copy is only waiting to be deleted. */
+/** Whether a split has moved the key to another shard, and this copy is only waiting to be deleted. A snapshot has it even after that. */
 export function isLeftOver({ hosted }: LocalShard, key: Uint8Array, start: number, end: number): boolean {
-  return hosted?.ownership?.isSwept === false && !hosted.owns(slotOf(key, start, end))
+  const ownership = hosted?.ownership
+  if (ownership === undefined) return false
+  const slot = slotOf(key, start, end)
+  return slot < ownership.first || slot > ownership.last
 }
 
 /**

@@ -37,6 +37,7 @@ export interface TestWorkers {
   readonly clock: SimulatedClock
   readonly disks: readonly SimulatedDisk[]
   readonly stores: readonly EngineStore[]
+  readonly hosts: readonly ShardHost[]
   /** The servers that accept clients, by worker. */
   readonly listeningServers: readonly RedisServer[]
   readonly log: string[]
@@ -143,6 +144,7 @@ export async function startTestWorkers(options: TestWorkersOptions = {}): Promis
     clock,
     disks,
     stores,
+    hosts,
     listeningServers,
     log,
     network,
