@@ -86,7 +86,8 @@ export class StoreOwner implements ShardOwner {
     const live = this.get(keyspace, key, start, end)
     if (live !== undefined) return 3 * live.revision
     const expired = Loads.hasMissed ? undefined : this.#engine.get(keyspace, key, start, end, latest)
-    return expired === undefined ? 3 * this.#uncommitted.deletedAt(keyspace) + 1 : 3 * expired.revision + 2
+    if (expired !== undefined) return 3 * expired.revision + 2
+    return 3 * this.#uncommitted.deletionOf(keyspace, key, start, end) + 1
   }
 
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined {

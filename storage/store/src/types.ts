@@ -499,7 +499,7 @@ export interface ShardOwner extends Owner, CommittedReads, Loader {
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined
   /**
    * A number that changes, within one leadership, whenever the key is written, expires or is deleted. That of an absent key
-   * changes with each deletion in its keyspace, so it differs too if the key has come and gone. Call `endBatch` after it.
+   * differs too if the key has come and gone, and may change when another key is deleted. Call `endBatch` after it.
    */
   versionOf(keyspace: Keyspace, key: Uint8Array, start: number, end: number): number
   /** A key's newest retained value as of a revision, even if it had expired by then, or a later revision had deleted it. */

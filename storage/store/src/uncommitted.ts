@@ -5,10 +5,12 @@
  * Invariant: an access that is not counted has the same result in both states. Counting one needlessly only delays a reply.
  */
 
+import { crc32c } from '@orbitkv/bytes'
 import { type Change, type Engine, type Keyspace, published, type RecordView } from '@orbitkv/engine'
 
 /** The size of the per-keyspace arrays below. Keyspaces whose ids are equal modulo this number share an element. */
 const slotCount = 256
+const keyHashMask = 4095
 
 export class Uncommitted {
   /** The number of writes, plus reads whose result may differ from the committed state. */
@@ -21,6 +23,10 @@ export class Uncommitted {
    * Per keyspace: a log position. Until that position commits, any record may be uncommitted, whatever its revision.
    */
   readonly #unknownAt = new Float64Array(slotCount)
+  /** Per keyspace: the position of the newest batch that deleted a range of it. */
+  readonly #rangeDeletedAt = new Float64Array(slotCount)
+  /** By the hash of a key: the position of the newest batch that deleted it. It is kept from the first `deletionOf` on. */
+  #keyDeletedAt: Float64Array | undefined
 
   constructor(engine: Engine) {
     this.#engine = engine
@@ -46,12 +52,19 @@ export class Uncommitted {
       this.#changedAt[slot] = position
       if (kind !== 'put') this.#deletedAt[slot] = position
       if (isHousekeeping) this.#unknownAt[slot] = position
+      if (kind === 'delete-range') this.#rangeDeletedAt[slot] = position
+      else if (kind === 'delete' && this.#keyDeletedAt !== undefined) {
+        const { key, keyStart, keyEnd } = changes[i]
+        this.#keyDeletedAt[crc32c(keyspace, key, keyStart, keyEnd) & keyHashMask] = position
+      }
     }
   }
 
-  /** The position of the newest batch that this leader has appended with a deletion in the keyspace, or a later one. */
-  deletedAt(keyspace: Keyspace): number {
-    return this.#deletedAt[keyspace % slotCount]
+  /** A number that rises whenever this leader deletes the key, and seldom otherwise. */
+  deletionOf(keyspace: Keyspace, key: Uint8Array, start: number, end: number): number {
+    this.#keyDeletedAt ??= new Float64Array(keyHashMask + 1)
+    const ofKey = this.#keyDeletedAt[crc32c(keyspace, key, start, end) & keyHashMask]
+    return Math.max(ofKey, this.#rangeDeletedAt[keyspace % slotCount])
   }
 
   trackRecord(keyspace: Keyspace, record: RecordView): void {

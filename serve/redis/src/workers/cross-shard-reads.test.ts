@@ -30,7 +30,7 @@ async function ask(client: TestClient, commands: string): Promise<string> {
   return flat(await client.say(`${commands.replaceAll('; ', '\r\n')}\r\n`, 300))
 }
 
-test('a read needs no transaction, although other keys are written, and asks the only other worker once', async (t) => {
+test('a read needs no transaction, although other keys are written and deleted, and asks the only other worker once', async (t) => {
   const { workers, keys, client, transactions } = await start(t)
   const [a, b] = keys
   await ask(client, `SET ${b} 2`)
@@ -39,7 +39,7 @@ test('a read needs no transaction, although other keys are written, and asks the
   assert.equal(await ask(client, `MGET ${b} ${a} ${b}`), '*3 2 $-1 2')
   assert.equal(sends.callCount(), 4)
   for (let step = 0; step < 100; step++) {
-    writer.send(`SET other:${step} 1 EX 100\r\n`)
+    writer.send(`SET other:${step} 1 EX 100\r\nDEL other:${step - 1}\r\n`)
     client.send(`EXISTS ${a} ${b}\r\n`)
     await workers.pass(0.05)
   }
