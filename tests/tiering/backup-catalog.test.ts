@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import { type TestContext, test } from 'node:test'
+import { type Disk, diskErrors, realDisk } from '@orbitkv/runtime'
 import { type OpenOptions, open, repairStore, restore, type Store, tiersOf } from 'orbitkv'
 import { backends, directories, text } from './stores.ts'
 
@@ -12,6 +13,21 @@ async function sendCold(store: Store, key: string): Promise<void> {
   await store.put(key, valueOf(key))
   await store.compact()
   await tiersOf(store).move('cold')
+}
+
+/** A store tells a read-only mount by its lock. */
+function readOnlyDisk(data: string): Disk {
+  const real = realDisk()
+  const lock: Disk['lock'] = (path, mode) => {
+    if (mode !== 'read' && path.startsWith(data)) throw diskErrors.read_only({ path, reason: 'EROFS' })
+    return real.lock(path, mode)
+  }
+  return new Proxy(real, {
+    get(_, name) {
+      const found: unknown = name === 'lock' ? lock : Reflect.get(real, name)
+      return typeof found === 'function' ? found.bind(real) : found
+    },
+  })
 }
 
 /** A closed store with the cold values `a` and `b`, and its catalog from before `b`. */
@@ -73,6 +89,15 @@ for (const backend of backends) {
         use({}, (store) => store.backup(`${path}-backups`), path),
         { code: 'backup.cold_unread' },
       )
+  })
+
+  test(`${backend}: the backup of a read-only snapshot without a catalog fails if it has cold values`, async (t) => {
+    const { data, target, catalog, use } = await setUp(t, backend)
+    fs.rmSync(catalog)
+    await assert.rejects(
+      use({ readOnly: true, disk: readOnlyDisk(data) }, (store) => store.backup(target)),
+      { code: 'backup.cold_unread' },
+    )
   })
 
   test(`${backend}: a store whose values have all come back needs neither for a backup`, async (t) => {

@@ -46,6 +46,7 @@ import { type DiskLock, type GuardedStore, handOver } from '@orbitkv/runtime'
 import { Applier } from './applier.ts'
 import { Maintenance, type MaintenanceOptions } from './maintenance.ts'
 import { isRange, latestView, replacesAny } from './overlay.ts'
+import { TablePointers } from './pointers.ts'
 import { TableState } from './state.ts'
 import { TableTiers } from './tiers.ts'
 import { OverlayWriter } from './writer.ts'
@@ -85,6 +86,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
   }
   readonly replication: LogReplication | undefined
   readonly tiers: TableTiers | undefined
+  readonly #pointers: TablePointers | undefined
   readonly #options: TableEngineOptions
   readonly #log: Log
   readonly #batches: BatchLog
@@ -127,16 +129,11 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     const { files } = stored.table
     const flush = (): Promise<number> => this.#maintenance.flush()
     const compact = (garbageBytes: number): Promise<number> => this.#maintenance.compactTable(garbageBytes)
-    this.tiers =
-      files &&
-      new TableTiers({
-        stored,
-        files,
-        flush,
-        compact,
-        isWritable: () => this.#isWritable,
-        assertWritable: () => this.assertWritable(),
-      })
+    const pointers = new TablePointers(stored, () => this.#isWritable)
+    const assertWritable = (): void => this.assertWritable()
+    this.tiers = files && new TableTiers({ stored, files, pointers, flush, compact, assertWritable })
+    // The table of a reader that may not write has no files to move, but still has its pointers.
+    this.#pointers = files !== undefined || options.name === 'lsm_tree' ? pointers : undefined
     if (options.replica) this.replication = new Shipping({ disk, log, batches, engine: this, onSealed })
   }
 
@@ -465,12 +462,8 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     // A backup of a damaged store would displace valid backups.
     const damage = this.stored.damage ?? (mayWrite === false ? this.#faults[0] : undefined)
     if (damage !== undefined) throw engineErrors.corrupt({ ...damage })
-    return markCopied(() => this.#maintenance.holdFiles(this.name), {
-      disk,
-      path,
-      clock,
-      references: this.tiers?.references,
-    })
+    const references = this.#pointers?.references
+    return markCopied(() => this.#maintenance.holdFiles(this.name), { disk, path, clock, references })
   }
 
   stats(): EngineStats {

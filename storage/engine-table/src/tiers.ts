@@ -5,7 +5,6 @@
 
 import {
   type ColdReader,
-  ColdReferences,
   type ColdWriter,
   type Cutoff,
   type EngineTiers,
@@ -15,14 +14,13 @@ import {
   readEach,
   retryCold,
   TableBatch,
-  type TableCursor,
   type TableFiles,
   type TierFile,
 } from '@orbitkv/engine'
-import { keyPrefixBytes, scratchKey, section, setKeyOf } from './keys.ts'
-import { slicesOf } from './slices.ts'
+import { scratchKey, section, setKeyOf } from './keys.ts'
+import { type TablePointers, versionsOf } from './pointers.ts'
 import { copyMeta, type StoredVersions } from './stored.ts'
-import { decodeVersion, putVersion, Version } from './version.ts'
+import { putVersion, Version } from './version.ts'
 
 const versionsPerWrite = 256
 /** Pointers are too small to trigger routine compaction, so the table is compacted once they replace this fraction of it. */
@@ -31,20 +29,15 @@ const replacedShareMax = 1 / 8
 export interface TableTiersOptions {
   readonly stored: StoredVersions
   readonly files: TableFiles
+  readonly pointers: TablePointers
   /** Moves every published change to the table, and makes the table durable. */
   readonly flush: () => Promise<unknown>
   /** Compacts the table, given an estimate of its garbage. */
   readonly compact: (garbageBytes: number) => Promise<unknown>
-  readonly isWritable: () => boolean
   readonly assertWritable: () => void
 }
 
 export class TableTiers implements EngineTiers {
-  readonly references = new ColdReferences({
-    // A node of release 0.10.0 moves values without changing the metadata, which it may have got with a snapshot.
-    mayHavePointers: (isTiered) => isTiered || this.#options.stored.meta.mayHaveCold !== false,
-    scan: (pause) => this.#findObjects(pause, async () => {}),
-  })
   readonly #options: TableTiersOptions
   /** The estimated size on disk. */
   #replacedBytes = 0
@@ -64,7 +57,7 @@ export class TableTiers implements EngineTiers {
   }
 
   async offload({ revision }: Cutoff, untracked: ColdWriter, pause: Pause): Promise<void> {
-    const writer = this.references.track(untracked)
+    const writer = this.#options.pointers.references.track(untracked)
     await this.#flush()
     const { table } = this.#options.stored
     const { diskBytes } = table.stats()
@@ -78,7 +71,7 @@ export class TableTiers implements EngineTiers {
       }
       pointers.length = 0
     }
-    for await (const versions of this.#slices(section.live, pause)) {
+    for await (const versions of versionsOf(this.#options.stored, section.live, pause)) {
       for (const version of versions) {
         scannedBytes += version.keyBytes + version.valueBytes
         if (version.isCold || version.revision > revision || !writer.accepts(version)) continue
@@ -99,7 +92,7 @@ export class TableTiers implements EngineTiers {
   /** Retained older versions keep their pointers until they expire. */
   async recall(reader: ColdReader, pause: Pause): Promise<void> {
     await this.#flush()
-    for await (const versions of this.#slices(section.live, pause)) {
+    for await (const versions of versionsOf(this.#options.stored, section.live, pause)) {
       for (const version of versions) {
         if (version.isCold) await this.#replace([withValue(version, await reader.fetch(pointerOf(version)))])
       }
@@ -108,43 +101,10 @@ export class TableTiers implements EngineTiers {
   }
 
   async referencedObjects(pause: Pause): Promise<Set<string>> {
-    const objects = await this.#findObjects(pause, () => this.#flush())
-    this.references.reset(objects)
+    const { pointers } = this.#options
+    const objects = await pointers.findObjects(pause, () => this.#flush())
+    pointers.references.reset(objects)
     return objects
-  }
-
-  async #findObjects(pause: Pause, afterSection: () => Promise<void>): Promise<Set<string>> {
-    const objects = new Set<string>()
-    // Scan in this order, since an overwrite moves a pointer from the first section to the second.
-    for (const first of [section.live, section.undo]) {
-      for await (const versions of this.#slices(first, pause)) {
-        for (const version of versions) if (version.isCold) objects.add(pointerOf(version).object)
-      }
-      await afterSection()
-    }
-    await this.#recordScan(objects.size > 0)
-    return objects
-  }
-
-  /** A table without cold versions is then not scanned again. */
-  async #recordScan(mayHaveCold: boolean): Promise<void> {
-    const { stored, isWritable } = this.#options
-    const isNews = (): boolean =>
-      isWritable() && stored.meta.mayHaveCold !== true && stored.meta.mayHaveCold !== mayHaveCold
-    if (isNews()) await stored.table.ready?.()
-    if (isNews()) stored.write(new TableBatch(), { ...copyMeta(stored.meta), mayHaveCold })
-  }
-
-  /** The versions of a section. Those of `undo` have no usable key. */
-  async *#slices(first: number, pause: Pause): AsyncIterable<Version[]> {
-    const take = ({ key, value }: Pick<TableCursor, 'key' | 'value'>): Version[] => {
-      const keyspace = new DataView(key.buffer, key.byteOffset).getUint32(1)
-      return value.length === 0 ? [] : [decodeVersion(keyspace, key, keyPrefixBytes, key.length, value)]
-    }
-    for await (const { items } of slicesOf(this.#options.stored.table, { first, last: first }, take)) {
-      yield items.flat()
-      await pause()
-    }
   }
 
   /** Stores the versions that are still the newest of their key. */
