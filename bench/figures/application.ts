@@ -29,7 +29,9 @@ const embedded: Column = ['SQLite, 32 callers', 'application', 'embedded']
 const sharded: readonly Column[] = [
   ['Two workers', 'shards', 'two-workers'],
   ['Two workers, partitioned', 'shards', 'two-workers-partitioned'],
+  ['16 shards, partitioned', 'shards', '16-shards-partitioned'],
   ['Three nodes', 'shards', 'three-nodes'],
+  ['Three nodes, partitioned', 'shards', 'three-nodes-partitioned'],
 ]
 
 export const applicationBars: readonly Bar[] = callNames.flatMap((name) =>
@@ -80,7 +82,7 @@ export const applicationTables: Readonly<Record<string, (cells: CellsByRun) => T
 
   'application-shards': (cells) => ({
     caption:
-      'Every ratio is to one PostgreSQL server without replicas. The workers and nodes share its two cores, and have 32 callers.',
+      'Every ratio is to one PostgreSQL server without replicas. The workers and nodes share its two cores, and have 32 callers. The 16 shards are on two workers.',
     rows: ratioRows(cells, [['One worker, 128 callers', 'shards', 'many-callers'], ...sharded]),
   }),
 

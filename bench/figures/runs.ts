@@ -22,10 +22,10 @@ const table = {
     seconds: 400,
   },
   shards: {
-    args: 'application --part many-callers,two-workers,two-workers-partitioned,three-nodes --keys 20000 --rounds 3',
+    args: 'application --part many-callers,two-workers,two-workers-partitioned,16-shards-partitioned,three-nodes,three-nodes-partitioned --keys 20000 --rounds 3',
     trialArgs: '--keys 2000',
     peers: ['PostgreSQL'],
-    seconds: 560,
+    seconds: 840,
   },
   embedded: {
     args: 'engines --part core --peers lmdb,lmdb-c,rocksdb-cpp,sqlite --keys 500000 --rounds 3',
