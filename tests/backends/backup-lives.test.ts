@@ -24,6 +24,9 @@ test('the listed time of a full backup restores it, although the backup before w
   return live(t, { backend: 'mmap', seed: 4, script: [...ahead, ...reset] })
 })
 
+test('the listed time of a backup restores it, although later writes were made under a clock that was set back', (t) =>
+  live(t, { backend: 'mmap', seed: 2509104085 }))
+
 for (const event of ['compact', 'convert', 'repair'] as const) {
   test(`an old copy that has outrun its backups is refused after the event ${event}`, (t) =>
     live(t, { backend: 'mmap', seed: 2, script: ['putBack', 'write', 'write', 'write', 'write', event, 'backUp'] }))

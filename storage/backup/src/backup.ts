@@ -377,6 +377,7 @@ class Backup {
       startedAt: this.#startedAt,
       finishedAt: this.#options.clock.now(),
       ...(hold.currentAt !== undefined && { currentAt: hold.currentAt }),
+      ...(!isArchive && hold.isIdle?.() && { wasIdle: true }),
       end: logEndOf(this.#options.disk, hold),
       oldest: isArchive ? (chain.manifests.findLast(isComplete)?.oldest ?? hold.oldest) : hold.oldest,
       ...(hold.histories && { histories: hold.histories }),

@@ -5,7 +5,7 @@
  * 12:00. The two histories share the writes until 1:00, and the new one is live from 11:00.
  *
  * A newer copy that is put back contradicts nothing, and continues the log. Its writes are older than a backup that lacks them,
- * which is recorded as a lag.
+ * which is recorded as a lag. Writes under a clock that was set back look the same.
  */
 
 import { KiB } from '@orbitkv/base'
@@ -14,6 +14,8 @@ import { batchHeader, batchHeaderBytes, batchMagic, segmentHeaderBytes } from '@
 import { type Disk, readOrZerosAsync } from '@orbitkv/runtime'
 import { historyOf } from './log-parts.ts'
 import type { Divergence, Lag, LogEnd, Manifest } from './manifest.ts'
+
+type BatchHead = Pick<LogEnd, 'time' | 'revision'>
 
 const readBytes = 256 * KiB
 
@@ -28,7 +30,7 @@ export async function findDivergence(
   let time = now
   for (const file of files.filter(({ kind }) => kind === 'log').reverse()) {
     let sharedUntil: number | undefined
-    for await (const written of batchTimes(disk, file)) {
+    for await (const { time: written } of batchHeads(disk, file)) {
       if (written > liveUntil) {
         time = Math.min(time, written)
         break
@@ -41,10 +43,11 @@ export async function findDivergence(
 }
 
 /** For a backup whose log does not contradict `previous`. It reads only the batches just after that one's end. */
-export async function findLag(disk: Disk, hold: FilesHold, { end, currentAt }: Manifest): Promise<Lag | undefined> {
-  if (currentAt === undefined || hold.currentAt === undefined || hold.time <= end.time) return undefined
-  const from = await firstTimeAfter(disk, hold, end)
-  return from < currentAt ? { from, until: currentAt } : undefined
+export async function findLag(disk: Disk, hold: FilesHold, previous: Manifest): Promise<Lag | undefined> {
+  const { currentAt, finishedAt, wasIdle } = previous
+  if (currentAt === undefined || hold.currentAt === undefined || !isAfter(hold, previous)) return undefined
+  const from = await firstTimeAfter(disk, hold, previous)
+  return from < (wasIdle ? finishedAt : currentAt) ? { from, until: currentAt } : undefined
 }
 
 /** Each backup of a live store's snapshots finds a lag, so a list of them would grow with the chain. */
@@ -53,12 +56,18 @@ export function joinLags(one: Lag | undefined, other: Lag | undefined): Lag | un
   return { from: Math.min(one.from, other.from), until: Math.max(one.until, other.until) }
 }
 
-/** Skips the store's own batches that reuse the time of the one before. If compaction has removed the batch, it gives a later time. */
-async function firstTimeAfter(disk: Disk, { files, contents, time }: FilesHold, end: LogEnd): Promise<number> {
+/** It is false for the store's own batches that reuse the time of the one before. */
+function isAfter({ time, revision }: BatchHead, { end, wasIdle }: Manifest): boolean {
+  return time > end.time || (wasIdle === true && revision > end.revision)
+}
+
+/** If compaction has removed the batch, it gives a later time. */
+async function firstTimeAfter(disk: Disk, { files, contents, time }: FilesHold, previous: Manifest): Promise<number> {
+  const { end } = previous
   if (contents.base.time > end.time) return contents.base.time
   for (const file of files.filter(({ kind, number }) => kind === 'log' && number >= end.segment)) {
-    for await (const written of batchTimes(disk, file, file.number === end.segment ? end.bytes : undefined)) {
-      if (written > end.time) return written
+    for await (const head of batchHeads(disk, file, file.number === end.segment ? end.bytes : undefined)) {
+      if (isAfter(head, previous)) return head.time
     }
   }
   return time
@@ -98,7 +107,11 @@ export function lastSeenLive(manifests: readonly Manifest[]): number {
 }
 
 /** Ends early at damage, which the copy then reports. */
-async function* batchTimes(disk: Disk, { path, bytes }: HeldFile, start = segmentHeaderBytes): AsyncGenerator<number> {
+async function* batchHeads(
+  disk: Disk,
+  { path, bytes }: HeldFile,
+  start = segmentHeaderBytes,
+): AsyncGenerator<BatchHead> {
   const file = disk.open(path, 'read')
   const buffer = Buffer.alloc(readBytes)
   try {
@@ -109,7 +122,8 @@ async function* batchTimes(disk: Disk, { path, bytes }: HeldFile, start = segmen
       while (at + batchHeaderBytes <= length) {
         const batchBytes = buffer.readUInt32LE(at + batchHeader.batchBytes)
         if (buffer.readUInt32LE(at + batchHeader.magic) !== batchMagic || batchBytes < batchHeaderBytes) return
-        yield Number(buffer.readBigUInt64LE(at + batchHeader.time))
+        const field = (place: number): number => Number(buffer.readBigUInt64LE(at + place))
+        yield { time: field(batchHeader.time), revision: field(batchHeader.revision) }
         at += batchBytes
       }
       offset += at

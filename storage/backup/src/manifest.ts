@@ -111,6 +111,8 @@ export interface Manifest {
   readonly finishedAt: number
   /** The store had written nothing after `end` before this time. A replica, and release 0.8.0 and earlier, omit it. */
   readonly currentAt?: number | undefined
+  /** Set if the store wrote nothing after `end` until `finishedAt`, whatever times its later writes have. */
+  readonly wasIdle?: true | undefined
   readonly end: LogEnd
   /**
    * The oldest state that can be restored from this backup's files alone. An archive copies this field from the

@@ -170,6 +170,8 @@ export interface FilesHold {
   readonly histories?: readonly HistoryStart[]
   /** A time before which the store has written nothing that the files lack. The store adds it, unless it is a replica. */
   readonly currentAt?: number | undefined
+  /** Whether the store is known to have written nothing since. The store adds it. */
+  readonly isIdle?: () => boolean
   /** Verifies the table files among `files`, whose checksums cannot be checked while copying. Fails with `engine.corrupt`. */
   verify?(files: readonly HeldFile[], pace: Pace): Promise<void>
   /** Releases the given files, or all of them. They must not be used afterwards. */

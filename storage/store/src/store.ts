@@ -448,7 +448,8 @@ export class EngineStore extends StoreReader implements Store {
     const isSoleWriter = engine.replication === undefined && !engine.capabilities.follows
     const isCurrent = isSoleWriter && hold.position >= appendedPosition
     const readCold = engine.tiering?.readObject?.bind(engine.tiering)
-    return Object.assign(hold, { histories, readCold, currentAt: isCurrent ? wallTime : undefined })
+    const isIdle = (): boolean => isCurrent && engine.appendedRevision === hold.revision
+    return Object.assign(hold, { histories, readCold, isIdle, currentAt: isCurrent ? wallTime : undefined })
   }
 
   close(): Promise<void> {
