@@ -15,7 +15,8 @@ for (const seed of seedsFor('late copies', { kept: [2, 3], fresh: 1 })) {
   })
 }
 
-for (const seed of seedsFor('tenants', { kept: [], fresh: 2 })) {
+// In the kept seed, a request for two shards is repeated after a split.
+for (const seed of seedsFor('tenants', { kept: [740114], fresh: 2 })) {
   test(`writes that share a commit keep their own outcomes, seed ${seed}`, async () => {
     const { failure, answered } = await tenantsRun(seed)
     assert.ifError(failure)

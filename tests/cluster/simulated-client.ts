@@ -18,8 +18,11 @@ const commands = ['get', 'set', 'del', 'orbit.range', 'orbit.at']
 // The simulated clock would not wait for the client to load its second part. The aborted call sends nothing.
 await collect(createClient('http://127.0.0.1:1').history('', { signal: AbortSignal.abort() })).catch(() => {})
 
-/** Hands each request to the routes of a random machine, and loses some replies. */
-export function platformOf({ clock, random, machines }: SimulatedCluster): Platform {
+/**
+ * Hands each request to the routes of a random machine, and loses some replies. A client to which the cluster seems a standalone
+ * server, as it does just after a move, shares its requests among the shards.
+ */
+export function platformOf({ clock, random, machines }: SimulatedCluster, { seemsStandalone = false } = {}): Platform {
   Object.assign(portableClock, {
     now: () => clock.now(),
     monotonic: () => clock.monotonic(),
@@ -37,6 +40,7 @@ export function platformOf({ clock, random, machines }: SimulatedCluster): Platf
     addStandardRoutes(api, router, {
       version: '1',
       nodes: () => [],
+      cluster: () => (seemsStandalone ? undefined : { id: 'cluster', self: 'node', shards: [] }),
       notReady: () => undefined,
       metrics: async () => [],
     })

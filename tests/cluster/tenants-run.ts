@@ -47,7 +47,7 @@ export async function tenantsRun(seed: number): Promise<RunResult> {
   const services = [transactionService({ randomUint32: () => random.uint32() }), kvService()]
   const cluster = new SimulatedCluster({ seed, services, shards: random.pick([2, 2, 3]), missShare: 0.02 })
   const late: Promise<unknown>[] = []
-  const direct = platformOf(cluster)
+  const direct = platformOf(cluster, { seemsStandalone: seed % 5 > 2 })
   const connect = (platform: typeof direct, timeout: number): Promise<Client> =>
     connectWith(platform)('http://127.0.0.1', { transport: 'http', timeout, reconnect: 'always' })
   const marked = new Map<number, { keys: Key[]; outcome: Outcome; moved?: [Key, Key] }>()

@@ -64,17 +64,22 @@ export function firstKeyOf(write: GroupMember): Uint8Array {
 }
 
 /**
- * Whether each shard can get its own writes of a group, given the slots of their first keys. After a split, that could change the
- * order of a key's writes, if an atomic write has come to span shards and is refused.
+ * Divides a group with atomic writes into parts that each run on one shard or not at all, and returns their positions. `slots` has
+ * those of the first keys. Every copy of the group is divided alike, whatever is split in between. A write could otherwise be
+ * refused by a shard that has no record of it, although another has run it.
  */
-export function isDivisible(map: SlotMap, writes: readonly GroupMember[], slots: readonly number[]): boolean {
-  if (!writes.some(isGrouped)) return writes.length !== 1
-  const shards = slots.map((slot) => map.shardOfSlot(slot))
-  if (map.version > 1 || shards.every((shard) => shard === shards[0])) return false
-  return writes.every((write, at) => {
+export function positionsByAncestor(
+  map: SlotMap,
+  writes: readonly GroupMember[],
+  slots: readonly number[],
+): number[][] {
+  const positions = [...slots.keys()]
+  const parts = Map.groupBy(positions, (at) => map.ancestorOfSlot(slots[at]))
+  const isWithin = (write: GroupMember, at: number): boolean => {
     const own = isGrouped(write) ? slotsOfParts(write) : []
-    return own !== 'all' && own.every((slot) => map.shardOfSlot(slot) === shards[at])
-  })
+    return own !== 'all' && own.every((slot) => map.ancestorOfSlot(slot) === map.ancestorOfSlot(slots[at]))
+  }
+  return parts.size > 1 && writes.every(isWithin) ? [...parts.values()] : [positions]
 }
 
 export function spansSlots(request: KvRequest): boolean {

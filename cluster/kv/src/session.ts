@@ -35,7 +35,7 @@ import {
 } from './messages.ts'
 import { formatPosition, formatSession, type Position, parsePosition, partsWith, revisionOfShard } from './position.ts'
 import { mergePages, slotOfKey, slotOfRange, slotOfRead, type Target, targetsOf, withinReply } from './ranges.ts'
-import { firstKeyOf, isDivisible } from './requests.ts'
+import { firstKeyOf, isGrouped, positionsByAncestor } from './requests.ts'
 import { partSize } from './slices.ts'
 import { type Revisions, takeSnapshot } from './snapshot.ts'
 import { type StoredGrant, slotOfToken } from './tokens.ts'
@@ -175,7 +175,7 @@ export class KvSession {
   writeGroup(writes: readonly GroupMember[], lane: Lane | undefined, order?: Order): Promise<Outcome[]> {
     const hasShards = this.#router.slots.shards.length > 1
     const ticket = hasShards ? ticketFor(this.#router, this.#options.job) : undefined
-    const call = (target: TimedTarget, own = writes): Promise<Outcome[]> => {
+    const call = (target: TimedTarget, own: readonly GroupMember[]): Promise<Outcome[]> => {
       const group = { kind: 'writes', writes: own, lane, order } as const
       if (!hasShards) return this.#callLeader(target, group, lane !== undefined)
       const called = this.#callLeader<Outcome[]>(
@@ -189,14 +189,27 @@ export class KvSession {
       })
     }
     const slots = writes.map((write) => slotOfKey(firstKeyOf(write)))
-    if (isDivisible(this.#router.slots, writes, slots)) return this.#perShard(writes, slots, call)
-    const send = (map: SlotMap, timeoutMs: number): Promise<Outcome[]> => {
-      const shard = map.shardOfSlot(slots[0])
-      return call({ shard, slots: slots.filter((slot) => map.shardOfSlot(slot) === shard), timeoutMs })
+    if (writes.length !== 1 && !writes.some(isGrouped)) return this.#perShard(writes, slots, call)
+    const sendWhole = (own: readonly GroupMember[], ownSlots: readonly number[]): Promise<Outcome[]> => {
+      const send = (map: SlotMap, timeoutMs: number): Promise<Outcome[]> => {
+        const shard = map.shardOfSlot(ownSlots[0])
+        return call({ shard, slots: ownSlots.filter((slot) => map.shardOfSlot(slot) === shard), timeoutMs }, own)
+      }
+      return this.#router
+        .withSlotMap(send, this.#options.timeoutMs)
+        .catch((error) => new Array<Outcome>(own.length).fill(failedOutcome(error)))
     }
-    return this.#router
-      .withSlotMap(send, this.#options.timeoutMs)
-      .catch((error) => new Array<Outcome>(writes.length).fill(failedOutcome(error)))
+    const parts = hasShards ? positionsByAncestor(this.#router.slots, writes, slots) : []
+    if (parts.length <= 1) return sendWhole(writes, slots)
+    const outcomes = new Array<Outcome>(writes.length)
+    const sendPart = async (positions: readonly number[]): Promise<void> => {
+      const own = await sendWhole(
+        positions.map((at) => writes[at]),
+        positions.map((at) => slots[at]),
+      )
+      for (const [index, at] of positions.entries()) outcomes[at] = own[index]
+    }
+    return Promise.all(parts.map(sendPart)).then(() => outcomes)
   }
 
   async scan(scan: Scan): Promise<Page> {

@@ -139,3 +139,12 @@ test('closing a channel tells calls in flight from later ones', async () => {
   await assert.rejects(inFlight, { code: 'routing.outcome_unknown' })
   await assert.rejects(client.call(2), { code: 'routing.disconnected' })
 })
+
+test('no split changes the ancestor of a slot', () => {
+  const even = SlotMap.even(3)
+  let map = even
+  for (const first of [100, 16_000, 50, 8000, 12_000]) {
+    map = map.split(first, map.shards.length)
+    for (let slot = 0; slot < slotCount; slot += 7) assert.equal(map.ancestorOfSlot(slot), even.shardOfSlot(slot))
+  }
+})

@@ -29,6 +29,7 @@ export class SlotMap implements SlotMapData {
   readonly shards: readonly number[]
   readonly #shardBySlot = new Uint16Array(slotCount)
   readonly #rangesByShard = new Map<number, SlotAssignment[]>()
+  readonly #ancestorByShard: number[] = []
 
   /** Equal runs of slots, as docs/formats/shards-v1.md defines them. */
   static even(shardCount: number): SlotMap {
@@ -55,6 +56,18 @@ export class SlotMap implements SlotMapData {
     this.version = version
     this.ranges = ranges
     this.shards = [...this.#rangesByShard.keys()].sort((a, b) => a - b)
+    // Each version adds a shard, which gets the next id and the upper slots of its parent.
+    const firstChild = this.shards.length - (version - 1)
+    let ancestor = ranges[0].shard
+    for (const { shard } of ranges) {
+      if (shard < firstChild) ancestor = shard
+      this.#ancestorByShard[shard] = ancestor
+    }
+  }
+
+  /** The shard that had a slot in version 1. No split changes it. */
+  ancestorOfSlot(slot: number): number {
+    return this.#ancestorByShard[this.#shardBySlot[slot]]
   }
 
   shardOfSlot(slot: number): number {
