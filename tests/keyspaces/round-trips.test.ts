@@ -140,6 +140,29 @@ test('queued merges share one read and one request, and each has its own result 
   assert.equal(new Set((await collect(watch, numbers.length)).map(({ revision }) => revision)).size, numbers.length)
 })
 
+test('queued merges stay together, however many other calls begin and end beside them', async (t) => {
+  const { db, counts } = await start(t, 2)
+  for (const key of ['{a}n', '{b}n']) {
+    await counts.put(key, 0)
+    const others: Promise<unknown>[] = []
+    function addOne(count = 0): number {
+      if (others.length > 0) return count + 1
+      const controller = new AbortController()
+      for (let at = 0; at < 265; at++)
+        others.push(db.get(`${at}`, at < 20 ? { signal: controller.signal } : {}).catch(() => {}))
+      others.push(counts.delete(`${key}absent`))
+      controller.abort()
+      return count + 1
+    }
+    await Promise.all([
+      counts.merge(key, (count) => count),
+      ...Array.from({ length: 20 }, () => counts.merge(key, addOne)),
+    ])
+    await Promise.all(others)
+    assert.equal(await counts.get(key), 20)
+  }
+})
+
 test('queued merges start again after a conflict, and keep their order', async (t) => {
   const { db, server } = await start(t)
   const rival = await connect(server.url)

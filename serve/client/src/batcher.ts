@@ -1,6 +1,6 @@
 /**
  * Groups the operations issued in one event loop iteration into one batch per shard, kind and set of options. The shards of a
- * standalone server share their batches, unless there are enough writes to fill those of each shard.
+ * standalone server share their batches.
  *
  * A write of a key that is still being written joins the earlier write's batch if that has not been sent. Otherwise it joins
  * a follower: a batch that follows the earlier write's turn (key-turns.ts). The writes of a follower may differ in their timeouts.
@@ -174,11 +174,10 @@ export class Batcher {
     if (last instanceof BatchTurn && last.hasRoom(weight) && sharedOptionsOf(last.group) === sharedOptionsOf(group)) {
       if (last.isFollower || last.group.options.timeoutMs === options.timeoutMs) return last
     }
-    const { nodes, callCount } = this.#transport
-    // In a cluster, a shard without a leader must not delay the calls of another.
-    const isShared =
-      nodes.isStandalone &&
-      (options.kind !== 'write' || (callCount <= packedOperationsMax && nodes.version >= spanningVersionMin))
+    const { nodes } = this.#transport
+    // In a cluster, a shard without a leader must not delay the calls of another. The choice is the same for all writes of a turn,
+    // since a queued merge must directly follow the one before it.
+    const isShared = nodes.isStandalone && (options.kind !== 'write' || nodes.version >= spanningVersionMin)
     const range = span ?? (slot === undefined ? '' : isShared ? 0 : nodes.rangeOf(slot))
     const open = last ? last.followers?.[range + sharedOptionsOf(group)] : batches[range]
     if (!isFirst && open?.hasRoom(weight)) return open
