@@ -117,6 +117,22 @@ test('the writes of one turn share a request for all shards of a server, and kee
     assert.deepEqual([Buffer.from((await db.get(key))!).toString(), await counts.get(key)], ['b', 1])
 })
 
+test('the shards of a cluster have requests of their own, also without discovery', async (t) => {
+  const info = { cluster: () => ({ id: 'cluster', self: 'node', shards: [] }) }
+  const { url, replies } = await serve(t, await openShards(t, 2), { info })
+  for (const discover of [true, false]) {
+    const db = await connect(url, { discover, timeout: 60_000 })
+    t.after(() => db.close())
+    replies.length = 0
+    await Promise.all(['a', 'b'].map((key) => db.put(key, '')))
+    await Promise.all(['a', 'b'].map((key) => db.get(key)))
+    assert.deepEqual(
+      replies.filter((name) => name !== 'cluster'),
+      [write, write, read, read],
+    )
+  }
+})
+
 test("a transaction's first get takes one call of its shard", async (t) => {
   const { db, counts, router } = await start(t, 2)
   await counts.get('a')
