@@ -38,6 +38,7 @@ const samples: Readonly<Record<string, readonly [line: string, body?: unknown, h
   revokeLease: ['DELETE /v1/leases/1'],
   packedRead: ['POST /v1/packed/read', packed(reads)],
   packedWrite: ['POST /v1/packed/write', packed(writes), { 'orbit-sequence': 'aaaaaaaaaaaaaaaa.0.1' }],
+  packedSpan: ['POST /v1/packed/span', packed(writes), { 'orbit-sequence': 'aaaaaaaaaaaaaaaa.1.1' }],
   packedScan: [
     'POST /v1/packed/scan',
     packed(

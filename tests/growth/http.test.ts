@@ -8,6 +8,7 @@ import {
   type PackedOperation,
   packedReadPath,
   packedScanPath,
+  packedSpanPath,
   packedWritePath,
   writeOperation,
 } from '@orbitkv/wire'
@@ -69,6 +70,7 @@ function requestsOf({ send: sendAny, url }: TestServer): Requests {
     packedRead: () => send(`POST ${packedReadPath}`, packed({ op: 'get', key: 'hot' })),
     packedScan: () =>
       send(`POST ${packedScanPath}`, packed({ op: 'scan', key: '', scan: { prefix: 'own/', limit: 8 } })),
+    packedSpan: () => send(`POST ${packedSpanPath}`, packed({ op: 'put', key: 'own/3', value: 'v' })),
     packedWrite: () => send(`POST ${packedWritePath}`, packed({ op: 'put', key: 'own/3', value: 'v' })),
     'grantLease+getLease+keepLeaseAlive+revokeLease': inOrder(
       'PUT /v1/leases/7?ttl=600000',

@@ -31,7 +31,7 @@ async function start(t: TestContext, shardCount = 1) {
   return { ...shards, server, db, users, counts, requestsOf }
 }
 
-const [read, write, scan] = ['packedRead', 'packedWrite', 'packedScan']
+const [read, write, span, scan] = ['packedRead', 'packedWrite', 'packedSpan', 'packedScan']
 const visit = (user: User | undefined): User => ({ ...user!, visits: (user!.visits ?? 0) + 1 })
 
 test('each call takes as few requests as it can, and none leaves a receipt', async (t) => {
@@ -78,7 +78,7 @@ test("a transaction's range takes the snapshots that it lacks, and keeps those t
       if (seen.length === 0) await counts.batch().put('a', 10).put('b', 20).commit()
       seen.push((await collect(counts.in(tx).range())).map(({ value }) => value))
     })
-  assert.deepEqual((await requestsOf(run)).slice(0, 3), [read, write, scan])
+  assert.deepEqual((await requestsOf(run)).slice(0, 3), [read, span, scan])
   assert.deepEqual(seen, [
     [1, 20],
     [10, 20],
@@ -115,6 +115,24 @@ test('the writes of one turn share a request for all shards of a server, and kee
   assert.ok(stores.every(({ owner }, at) => owner.revision > before[at]))
   for (const key of keys)
     assert.deepEqual([Buffer.from((await db.get(key))!).toString(), await counts.get(key)], ['b', 1])
+})
+
+test('a write across shards waits for a busy worker for its whole timeout, and holds back no other call', async (t) => {
+  const { server, counts } = await start(t, 2)
+  const intake = server.api.routes.find(({ name }) => name === span)!.intake!
+  const [arrived, room] = [Promise.withResolvers<number | undefined>(), Promise.withResolvers<void>()]
+  t.mock.method(intake, 'enter', async (arrival: { timeoutMs(): number | undefined }) => {
+    arrived.resolve(arrival.timeoutMs())
+    await room.promise
+    return { leave() {} }
+  })
+  const written = counts.batch().put('a', 10).put('b', 20).commit()
+  assert.ok((await arrived.promise)! > 30_000)
+  await counts.put('c', 3)
+  assert.deepEqual([await counts.get('a'), await counts.get('c')], [1, 3])
+  room.resolve()
+  await written
+  assert.deepEqual([await counts.get('a'), await counts.get('b')], [10, 20])
 })
 
 test('the shards of a cluster have requests of their own, also without discovery', async (t) => {

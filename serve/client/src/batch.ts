@@ -16,6 +16,7 @@ import {
   type PackedResult,
   packedReadPath,
   packedScanPath,
+  packedSpanPath,
   packedWritePath,
   readResults,
   sequenceHeader,
@@ -60,6 +61,8 @@ export class Batch {
   sequence: string | undefined
   readonly #transport: Transport
   readonly #slot: number | undefined
+  /** Present if its writes need several shards. They then wait for a busy node in a line of their own, and for their whole timeout. */
+  readonly #span: string | undefined
   readonly #operations: ByteWriter
   /** The byte offset of each operation in `#operations`. */
   readonly #offsets: number[] = []
@@ -75,7 +78,14 @@ export class Batch {
    */
   #hasColdReads = false
 
-  constructor(transport: Transport, options: BatchOptions, slot: number | undefined, expectedBytes: number) {
+  constructor(
+    transport: Transport,
+    options: BatchOptions,
+    slot: number | undefined,
+    expectedBytes: number,
+    span?: string,
+  ) {
+    this.#span = span
     this.#operations = new ByteWriter(expectedBytes + 128)
     this.#transport = transport
     this.options = options
@@ -208,7 +218,12 @@ export class Batch {
   #send(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
     const ifCached = this.options.kind !== 'write' && !this.#hasColdReads && open.length > 1
     const request = this.#requestOf(this.#bodyOf(open), ifCached)
-    return this.#transport.send(request, attempt, { slot: this.#slot, decode: resultsIn, failureIn })
+    return this.#transport.send(request, attempt, {
+      slot: this.#slot,
+      decode: resultsIn,
+      failureIn,
+      isPatient: !!this.#span,
+    })
   }
 
   #requestOf(body: Uint8Array, ifCached: boolean): Request {
@@ -217,10 +232,11 @@ export class Batch {
     const { sequence } = this
     const { timeout, idempotencyTtl } = query
     const deadline = this.#delivery && this.#transport.deadlineOf(this.#delivery, this.#slot, timeoutMs)
-    const path = kind === 'write' ? packedWritePath : kind === 'scan' ? packedScanPath : packedReadPath
+    const writePath = this.#span ? packedSpanPath : packedWritePath
+    const path = kind === 'write' ? writePath : kind === 'scan' ? packedScanPath : packedReadPath
     const headers: Record<string, string> = sequence === undefined ? {} : { [sequenceHeader]: sequence }
     if (deadline !== undefined) headers[deadlineHeader] = `${deadline}`
-    if (isStrong(query) && (after ?? traceparent ?? query.snapshot ?? query.ack) === undefined) {
+    if (isStrong(query) && (after ?? this.#span ?? traceparent ?? query.snapshot ?? query.ack) === undefined) {
       const read = kind === 'scan' ? kind : 'read'
       const operations: OperationsHead = {
         kind: kind === 'write' ? kind : ifCached ? `cached-${read}` : read,

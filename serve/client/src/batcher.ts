@@ -184,7 +184,7 @@ export class Batcher {
     // A full request of scans leaves at once, so that the server reads it while this client decodes other pages.
     if (open && options.kind === 'scan' && this.#unsent.delete(open)) void this.#start(open)
     const expectedBytes = options.kind === 'write' && !last ? this.#lastWriteBytes : 0
-    const turn = new BatchTurn(new Batch(this.#transport, options, slot, expectedBytes), group, this.#turns, last)
+    const turn = new BatchTurn(new Batch(this.#transport, options, slot, expectedBytes, span), group, this.#turns, last)
     if (!last) batches[range] = turn
     else {
       last.followers ??= {}

@@ -33,8 +33,11 @@ function intercept(t: TestContext, db: Client, around: (send: Send, count: numbe
   const send = api.send.bind(api)
   let count = 0
   t.mock.method(api, 'send', (...[request, attempt, options]: Parameters<typeof send>) =>
-    /^\/v1\/(txn|packed\/write|leases)/.test(request.url)
-      ? around(() => send(request, { ...attempt, deadlineMs: Infinity, isOver: false }, options), ++count)
+    /^\/v1\/(txn|packed\/(write|span)|leases)/.test(request.url)
+      ? around(
+          () => send(request, { ...attempt, deadlineMs: portableClock.monotonic() + 15_000, isOver: false }, options),
+          ++count,
+        )
       : send(request, attempt, options),
   )
 }

@@ -54,8 +54,8 @@ export interface SendOptions<Reply> {
   /** The request goes to the leader of this slot. */
   readonly slot?: number | undefined
   readonly link?: Link
-  /** Builds the request to use instead on a channel with pings, where an attempt may run until the call's deadline. */
-  readonly whenPatient?: () => Request
+  /** Whether the attempt may run until the call's deadline, if pings would reveal a lost node meanwhile. */
+  readonly isPatient?: boolean
   readonly decode: (response: Response) => Reply
   /** Finds an error inside a successful reply. */
   readonly failureIn?: (reply: Reply) => unknown
@@ -275,7 +275,10 @@ export class Transport implements Api {
     const channel = found instanceof Promise ? await found : found
     if (attempt.isOver) throw clientErrors.closed({ what: 'call' })
     try {
-      const response = await channel.request((channel.hasPings && options.whenPatient?.()) || request, attempt)
+      const response = await channel.request(
+        channel.hasPings && options.isPatient ? untilDeadline(request, attempt) : request,
+        attempt,
+      )
       const reply = options.decode(response)
       this.#mergeSession(response.session ?? '')
       this.#credentials.noteAccepted(channel.authorization)
@@ -304,7 +307,7 @@ export class Transport implements Api {
     call: ApiCall,
     options: CallOptions & OutputOptions,
     isRepeatable: boolean,
-    mayBeSlow = false,
+    isPatient = false,
     delivery?: Delivery,
   ): Promise<Reply> {
     const slot = slotOf(call)
@@ -316,12 +319,8 @@ export class Transport implements Api {
         { ...call, headers: { ...headers, ...deadline, ...(!attempt.isInDoubt && call.firstHeaders) } },
         traceparent,
       )
-      const whenPatient = (): Request => {
-        const timeout = Math.max(1, Math.ceil(serverShareOfTimeout * (attempt.deadlineMs - clock.monotonic())))
-        return { ...request, url: call.path + encodeQuery({ ...call.query, timeout }) }
-      }
-      if (options.onOutput !== undefined) return this.#sendStreamed(whenPatient(), slot, attempt, options.onOutput)
-      return this.send(request, attempt, { slot, decode: jsonOf<Reply>, ...(mayBeSlow && { whenPatient }) })
+      if (options.onOutput) return this.#sendStreamed(untilDeadline(request, attempt), slot, attempt, options.onOutput)
+      return this.send(request, attempt, { slot, decode: jsonOf<Reply>, isPatient })
     }
     const send = async (attempt: Attempt): Promise<Reply> => {
       const { headers } = call.obtainHeaders === undefined ? call : await this.#withObtainedHeaders(call)
@@ -518,4 +517,10 @@ function clusterIn(response: Response): ClusterReply {
   const reply = jsonOf<ClusterReply | null>(response)
   if (reply === null || !Array.isArray(reply.nodes)) throw clientErrors.bad_reply({ status: response.status })
   return reply
+}
+
+/** Replaces the request's timeout with the time that its call has left. */
+function untilDeadline(request: Request, { deadlineMs }: Attempt): Request {
+  const timeout = Math.max(1, Math.ceil(serverShareOfTimeout * (deadlineMs - clock.monotonic())))
+  return { ...request, url: request.url.replace(/timeout=\d+/, `timeout=${timeout}`) }
 }

@@ -146,6 +146,7 @@ test('every route needs credentials, and every data route needs rights', async (
       streams: { requests: [['GET', '/v1/watch?key=a', {}]] },
       packedRead: Buffer.from('0100000000000161', 'hex'),
       packedScan: Buffer.from('060000000000000000000001000000000000000000', 'hex'),
+      packedSpan: Buffer.from('0300000000000161', 'hex'),
       packedWrite: Buffer.from('0300000000000161', 'hex'),
     }
     const json = body && (bodies[name] ?? { operations: [put] })

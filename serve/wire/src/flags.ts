@@ -1,8 +1,6 @@
 /** The flags of a packed operation. */
 
 export const keysOnly = 1
-/** This one is of an atomic write. */
-export const maySpan = 1
 export const ttl = 2
 export const lease = 4
 export const ifRevision = 8

@@ -21,6 +21,7 @@ export {
   packedOperationsMax,
   packedReadPath,
   packedScanPath,
+  packedSpanPath,
   packedWritePath,
   sequenceHeader,
   sharedScanEntriesMax,

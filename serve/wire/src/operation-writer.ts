@@ -25,7 +25,6 @@ export function writeOperation(writer: ByteWriter, index: number, operation: Pac
   writer.u8(index)
   writer.u8(
     (operation.keysOnly ? flags.keysOnly : 0) |
-      (operation.maySpan ? flags.maySpan : 0) |
       (ttl === undefined ? 0 : flags.ttl) |
       (lease === undefined ? 0 : flags.lease) |
       (ifRevision === undefined ? 0 : flags.ifRevision) |

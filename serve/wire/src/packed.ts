@@ -5,6 +5,7 @@
 
 export const packedReadPath = '/v1/packed/read'
 export const packedWritePath = '/v1/packed/write'
+export const packedSpanPath = '/v1/packed/span'
 export const packedScanPath = '/v1/packed/scan'
 /** `CLIENT.LANE.SEQUENCE`, which makes a packed write safe to repeat. */
 export const sequenceHeader = 'orbit-sequence'
@@ -35,8 +36,6 @@ export interface PackedOperation<Bytes = Uint8Array> {
   /** Whether a get or scan takes a snapshot of its shards, reads at it, and returns its token too. */
   readonly takesSnapshot?: boolean | undefined
   readonly keepExpiry?: boolean | undefined
-  /** Whether an atomic write may need other shards than that of its first key. */
-  readonly maySpan?: boolean | undefined
   readonly idempotencyKey?: string | undefined
   readonly indexed?: PackedIndexing | undefined
   readonly write?: PackedWrite<Bytes> | undefined

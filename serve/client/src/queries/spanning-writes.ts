@@ -21,5 +21,5 @@ export function sendAcross(
   // The first is the coordinator's.
   const [first, ...others] = new Set([...operations, ...conditions].map(({ key }) => nodes.rangeOf(slotOfKey(key))))
   const span = `${first} ${hasClaims ? 'all' : others.sort()}`
-  return batcher.run({ op: 'write', key: '', write, maySpan: true }, options, { weight, span, alone })
+  return batcher.run({ op: 'write', key: '', write }, options, { weight, span, alone })
 }

@@ -8,6 +8,7 @@ import {
   type Entry,
   type Get,
   type GroupMember,
+  hasRoomForTransactions,
   type KeyWrite,
   kvErrors,
   type Lane,
@@ -23,6 +24,7 @@ import {
   type IndexedOperation,
   type PackedResult,
   packedReadPath,
+  packedSpanPath,
   packedWritePath,
   readOperations,
   sequenceHeader,
@@ -52,7 +54,21 @@ const writePlaces = 512
 const incrementPattern = /^(\w{1,16}) (|-?\d{1,40}n|-?[\d.]{1,32}(?:e[+-]\d{1,3})?)$/
 
 export function packedRoutes(router: Router): Route[] {
-  return [readRoute(router), writeRoute(router)]
+  const writes = writeRoute(router, {
+    path: packedWritePath,
+    name: 'packedWrite',
+    summary: 'Run independent writes that are given in binary',
+    intake: new Intake(router.clock, { places: writePlaces, router }),
+    keepsOrder: true,
+  })
+  // These cost as much as transactions, so they wait as those do, and hold back no cheaper call.
+  const spanningWrites = writeRoute(router, {
+    path: packedSpanPath,
+    name: 'packedSpan',
+    summary: 'Run independent writes that are given in binary, and may each need several shards',
+    intake: new Intake(router.clock, { hasRoom: () => hasRoomForTransactions(router) }),
+  })
+  return [readRoute(router), writes, spanningWrites]
 }
 
 function readRoute(router: Router): Route {
@@ -119,12 +135,11 @@ function readRoute(router: Router): Route {
   })
 }
 
-function writeRoute(router: Router): Route {
+function writeRoute(router: Router, own: Pick<Route, 'path' | 'name' | 'summary' | 'intake' | 'keepsOrder'>): Route {
+  const maySpan = own.path === packedSpanPath
   return route({
+    ...own,
     method: 'POST',
-    path: packedWritePath,
-    name: 'packedWrite',
-    summary: 'Run independent writes that are given in binary',
     query: v.strictObject({ ...writeQuery, after: v.optional(idempotencyKey) }),
     headers: {
       'Orbit-Sequence': 'CLIENT.LANE.SEQUENCE; repeated writes with it return their first results',
@@ -132,14 +147,12 @@ function writeRoute(router: Router): Route {
     },
     body: rawBody,
     reply: 'bytes',
-    intake: new Intake(router.clock, { places: writePlaces, router }),
-    keepsOrder: true,
     async handle(request) {
       const { caller, query } = request
       const operations = unpack(router, request.body)
       if (operations.some((operation) => operation.idempotencyKey !== undefined))
         return await writeWithReceipts(router, request, operations)
-      const batch = new PackedBatch(caller, operations, (operation) => admitMember(router, caller, operation))
+      const batch = new PackedBatch(caller, operations, (operation) => admitMember(router, caller, operation, maySpan))
       const writes = batch.admitted
       const lane = laneOf(request)
       // The client may send a refused write again, so no later write may follow this request yet.
@@ -170,8 +183,13 @@ async function writeWithReceipts(
   return batch.reply(outcomes.map((outcome, at) => writeResultOf(batch.admitted[at][0], outcome)))
 }
 
-function admitMember({ clusterVersion }: Router, caller: Caller, operation: IndexedOperation): GroupMember {
-  const { op, index, key, keyspace, value, ttl, lease, write, maySpan } = operation
+function admitMember(
+  { clusterVersion }: Router,
+  caller: Caller,
+  operation: IndexedOperation,
+  maySpan: boolean,
+): GroupMember {
+  const { op, index, key, keyspace, value, ttl, lease, write } = operation
   if (write !== undefined) {
     if (write.operations.length === 0 || write.after !== undefined || write.conditions.some(({ scan }) => scan))
       throw httpErrors.bad_request({
