@@ -33,8 +33,8 @@ export class WaitingLine<Work extends Waiter> {
   /** How many pieces of work end while one runs, with it included. */
   #meanEndsPerRun = 0
 
-  /** `places` is the limit that refusals name. The third argument has no effect, and is kept for older callers. */
-  constructor(clock: Clock, places: number, _delaysRefusals = false) {
+  /** `places` is the limit that refusals name. */
+  constructor(clock: Clock, places: number) {
     this.#clock = clock
     this.#places = places
   }

@@ -20,7 +20,6 @@ import {
   keepAliveDelayMs,
   listenError,
   loadNet,
-  type NetworkPath,
   PublicConnection,
   supportsSharedPorts,
 } from './real-network.ts'
@@ -50,15 +49,8 @@ export interface TlsNetwork extends Network {
   use(options: TlsOptions): void
 }
 
-/**
- * Creates a TLS network. Throws `network.tls_unusable` if the key or certificates are invalid. The third argument is
- * accepted for compatibility and has no effect.
- */
-export function createTlsNetwork(
-  options: TlsOptions,
-  onFailure: HandshakeFailed = () => {},
-  _path?: NetworkPath,
-): TlsNetwork {
+/** Creates a TLS network. Throws `network.tls_unusable` if the key or certificates are invalid. */
+export function createTlsNetwork(options: TlsOptions, onFailure: HandshakeFailed = () => {}): TlsNetwork {
   let used = checked(options)
   const listeners = new Set<TlsListener>()
   return {
