@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { type TestContext, test } from 'node:test'
+import { openShards, serve } from '@orbitkv/http/suite'
 import { runInProcess } from '@orbitkv/node/in-process'
 import { openDatabase } from 'orbitkv'
 import { temporaryFolder } from '../support/files.ts'
@@ -69,3 +70,22 @@ for (const [name, shards, isServed] of [
     assert.deepEqual(kept, Array.from({ length: 10 }, (_, at) => `u${4 * at}`).sort())
   })
 }
+
+test('records that a unique index takes share their commits across the shards of a server', async (t) => {
+  const folder = temporaryFolder(t).path
+  const shards = await openShards(t, 3)
+  const { url } = await serve(t, shards)
+  const db = await openDatabase(url)
+  t.after(() => db.close())
+  const users = db.keyspace<{ mail: string; city?: string }>('users', { indexes })
+  await users.put('u7', { mail: 'stored' })
+  const rows = Array.from({ length: 500 }, (_, at) => `u${at},m${at}\n`)
+  writeFileSync(join(folder, 'c.csv'), `id,mail\n${rows.join('')}u499,last\n`)
+  const commits = (): number => shards.stores.reduce((sum, { owner }) => sum + owner.revision, 0)
+  const before = commits()
+  const line = `import c.csv --key id --keyspace users --replace --json --url ${url}`
+  const { stored, replaced } = JSON.parse((await runInProcess(line.split(' '), { folder })).stdout)
+  assert.ok(commits() - before < 100, `${commits() - before} commits`)
+  assert.deepEqual([stored, replaced, await users.index('byMail').count()], [501, 2, 500])
+  assert.equal((await users.get('u499'))?.mail, 'last')
+})

@@ -29,6 +29,9 @@ interface JsonResult {
   readonly error?: ConstructorParameters<typeof ServerError>[0]
 }
 
+/** A shard serves nobody else while it applies a commit. */
+const commitEntriesMax = 100
+
 export class ClientTarget implements Target {
   readonly label: string
   readonly valueBytesMax = undefined
@@ -64,7 +67,7 @@ export class ClientTarget implements Target {
   }
 
   async hasAny(keys: readonly Uint8Array[]): Promise<boolean> {
-    const gets = keys.map((key) => ({ op: 'get', keyspace: this.keyspace, key: toJson(key), keysOnly: true }))
+    const gets = keys.map((key) => this.#getOf(key))
     while (gets.length > 0)
       if ((await this.#batch(gets.splice(0, pageEntriesMax))).some(({ entry }) => entry)) return true
     return false
@@ -131,16 +134,19 @@ export class ClientTarget implements Target {
   }
 
   async writeAlone(entries: Entries): Promise<SiftedReport> {
-    const results = await this.#send(this.#putsOf(entries))
+    const before = await this.#batch(entries.map(({ key }) => this.#getOf(key)))
     const refused = new Map<Entries[number], string>()
-    let replaced = 0
-    for (const [at, entry] of entries.entries()) {
-      const [before, put] = results.slice(2 * at, 2 * at + 2)
-      const error = put.error ?? before.error
-      if (error !== undefined) refused.set(entry, refusalOf(new ServerError(error)))
-      else if (before.entry) replaced++
+    for (let at = 0; at < entries.length; at += commitEntriesMax) {
+      const part = entries.slice(at, at + commitEntriesMax)
+      const puts = part.map((entry) => this.#putOf(entry))
+      if (await this.#commitsAll(puts)) continue
+      for (const [place, { error }] of (await this.#send(puts)).entries())
+        if (error !== undefined) refused.set(part[place], refusalOf(new ServerError(error)))
     }
-    return { replaced, refused }
+    const keys = new Set<string>()
+    const isRepeated = (key: Uint8Array): boolean => keys.size === keys.add(Buffer.from(key).toString('latin1')).size
+    const replacing = entries.filter((one, at) => !refused.has(one) && (isRepeated(one.key) || before[at].entry))
+    return { replaced: replacing.length, refused }
   }
 
   stats(): Promise<Readonly<Record<string, unknown>>> {
@@ -163,19 +169,32 @@ export class ClientTarget implements Target {
 
   /** Resolves to the number of entries that replaced a value. */
   async #write(entries: Entries): Promise<number> {
-    return (await this.#batch(this.#putsOf(entries))).filter(({ entry }) => entry).length
+    const results = await this.#batch(entries.flatMap((entry) => [this.#getOf(entry.key), this.#putOf(entry)]))
+    return results.filter(({ entry }) => entry).length
   }
 
-  /** For each entry, a get that shows whether it replaces a value, and its put. */
-  #putsOf(entries: Entries): object[] {
-    return entries.flatMap(({ key, value, expiresAt }) => {
-      const keyed = { keyspace: this.keyspace, key: toJson(key) }
-      const ttl = expiresAt === 0 ? undefined : Math.max(1, Math.ceil(expiresAt - this.#clock.now()))
-      return [
-        { op: 'get', ...keyed, keysOnly: true },
-        { op: 'put', ...keyed, value: toJson(value), ttl },
-      ]
-    })
+  /** A get that shows whether the key exists. */
+  #getOf(key: Uint8Array): object {
+    return { op: 'get', keyspace: this.keyspace, key: toJson(key), keysOnly: true }
+  }
+
+  #putOf({ key, value, expiresAt }: Entries[number]): object {
+    const ttl = expiresAt === 0 ? undefined : Math.max(1, Math.ceil(expiresAt - this.#clock.now()))
+    return { op: 'put', keyspace: this.keyspace, key: toJson(key), value: toJson(value), ttl }
+  }
+
+  /**
+   * Stores all, or nothing if the server refuses one. In a batch, each put of a new unique value would have a two-phase commit
+   * of its own.
+   */
+  async #commitsAll(operations: readonly object[]): Promise<boolean> {
+    try {
+      await this.client.api.write({ method: 'POST', path: '/v1/txn', body: { operations, intent: 'batch' } })
+      return true
+    } catch (error) {
+      if (error instanceof ServerError && error.status < 500) return false
+      throw error
+    }
   }
 
   async #batch(operations: readonly object[]): Promise<JsonResult[]> {
