@@ -44,6 +44,26 @@ test('of several programs that start together with share, one owns the directory
   await owner.close()
 })
 
+test('every program that shares a directory ignores the login for a server', async (t) => {
+  const { path } = temporaryFolder(t)
+  const logins = [
+    { username: 'app', password: 'secret' },
+    { password: 'secret', tls: { ca: 'an authority' } },
+    { token: () => assert.fail('a directory needs no token') },
+  ]
+  const owner = await openDatabase(path, { ...quick, share: true, ...logins[0] })
+  try {
+    for (const login of logins) {
+      const db = await openDatabase(path, { ...quick, share: true, ...login })
+      await db.keyspace<number>('visits').increment('home')
+      await db.close()
+    }
+    assert.equal(await owner.keyspace('visits').get('home'), logins.length)
+  } finally {
+    await owner.close()
+  }
+})
+
 test('a directory whose owner does not share it is locked', async (t) => {
   const { path } = temporaryFolder(t)
   const owner = await openDatabase(path, quick)

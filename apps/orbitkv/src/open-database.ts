@@ -47,6 +47,9 @@ const clientNames = Object.keys({
   traceparent: true,
 } satisfies Record<keyof ConnectOptions, true>)
 
+/** An owner has no users. Whoever can reach its socket has every right, and a login would be refused. */
+const ownerClientNames = clientNames.filter((name) => !['username', 'password', 'token'].includes(name))
+
 const storeNames = Object.keys({
   ...openConfig.settings,
   strict: true,
@@ -130,13 +133,14 @@ async function connectToOwner(
   options: OpenDatabaseOptions,
   successor: Successor | undefined,
 ): Promise<Client | undefined> {
+  const clientOptions: ConnectOptions = optionsAmong(ownerClientNames, options)
   // With `reconnect`, the client would wait for ever for an owner that does not share.
-  const { reconnect: _, ...impatient } = options
+  const { reconnect: _, ...impatient } = clientOptions
   const path = /^\.{0,2}\//.test(directory) ? directory : `./${directory}`
   try {
     await (await connectTo(path, impatient)).close()
     const { connectToDirectory } = await import('@orbitkv/client/directory')
-    return await connectToDirectory(path, optionsAmong(clientNames, options), () => successor?.takeOver())
+    return await connectToDirectory(path, clientOptions, () => successor?.takeOver())
   } catch (error) {
     if (hasCode(error, 'client.unreachable')) return undefined
     throw error
