@@ -59,6 +59,7 @@ export function lockedKeysOf(mutations: readonly Written[], read: readonly (Cond
   }
   for (const one of read) {
     if ('key' in one) reads.push(spaceOf(one.keyspace) + toLatin1(one.key))
+    else if ('holder' in one && one.holder !== undefined) reads.push(spaceOf(one.keyspace) + toLatin1(one.holder))
     else if ('claimed' in one) {
       const names = one.isOwn ? writes : reads
       names.push(spaceOf(one.keyspace, 'values', one.index.name) + toLatin1(one.claimed))

@@ -154,10 +154,12 @@ export interface KeyCondition extends InKeyspace {
  * The range has `count` keys, none written after `revisionMax` or the snapshot: it is exactly as a reader saw it. A range
  * over several shards needs the snapshot.
  */
-export type RangeCondition = InIndex & { readonly range: KeyRange; readonly count: number } & (
-    | { readonly revisionMax: number }
-    | { readonly snapshot: Position }
-  )
+export type RangeCondition = InIndex & {
+  readonly range: KeyRange
+  readonly count: number
+  /** Set by the coordinator: the key of the only record that can have an entry in the range (indexes/holders.ts). */
+  readonly holder?: Uint8Array
+} & ({ readonly revisionMax: number } | { readonly snapshot: Position })
 
 /** No record has this key in a unique index, apart from those that the write, or an earlier one of its commit, replaces. */
 export interface Claim extends Placed {

@@ -60,6 +60,7 @@ export function slotOfRange(range: KeyRange): number | undefined {
 export function slotOfRead(read: Scan | Condition): number | undefined {
   if ('key' in read) return slotOfKey(read.key)
   if ('claimed' in read) return partitionBytesOf(read.claimed) > 0 ? slotOfKey(read.claimed) : undefined
+  if ('holder' in read && read.holder !== undefined) return slotOfKey(read.holder)
   return read.index === undefined || partitionBytesOf(read.range.gte) > 0 ? slotOfRange(read.range) : undefined
 }
 

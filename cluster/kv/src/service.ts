@@ -31,6 +31,7 @@ import { failedOutcome, kvErrors } from './errors.ts'
 import { changesIndexes, runKeyspaceRequest } from './indexes/build.ts'
 import { indexesOf } from './indexes/entries.ts'
 import { checkFieldClaims, fieldClaimsOf, hasGlobalUniqueFields, isAdded } from './indexes/field-claims.ts'
+import { withHolders } from './indexes/holders.ts'
 import { checkWritable } from './indexes/updates.ts'
 import { isWrite } from './is-write.ts'
 import { accessKeyOf } from './keyspaces.ts'
@@ -198,6 +199,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     const isAtomic = request.kind === 'write' || (request.kind === 'writes' && request.writes.some(isGrouped))
     // Finding the slots of every key would be wasted on a server with one shard.
     if (isAtomic && locks.isEmpty && this.#ownsAll('all')) return this.#run(request, call)
+    if (request.kind === 'write') request = withHolders(shard.store.owner, request)
     const slots = isAtomic ? slotsOf(request) : (call.slots ?? [])
     if (request.kind === 'writes' && isAtomic && !this.#ownsAll(slots)) {
       const isOwned = (write: GroupMember): boolean =>
