@@ -6,6 +6,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { AccessRegistry, bytesOf, Catalogue } from './index.ts'
+import { User } from './user.ts'
 
 const catalogue = new Catalogue([{ name: 'get', classes: ['read'], isOpen: false }])
 
@@ -26,6 +27,21 @@ test('an update is atomic and reports only the users that changed', async () => 
   )
   await registry.update((users) => users.set('third', ['on']))
   assert.deepEqual([registry.users.names, changed], [['default', 'third'], ['third']])
+})
+
+test('a change of one user parses and settles no other', async (t) => {
+  const registry = new AccessRegistry(catalogue)
+  const names = Array.from({ length: 200 }, (_, at) => `u${at}`)
+  await registry.update((users) => names.map((name) => users.set(name, ['on', `>${name}`, '~a*', '+get'])))
+  const calls = (['apply', 'settle'] as const).map((name) => t.mock.method(User.prototype, name).mock)
+  const { changes } = await registry.update((users) => [users.set('u7', ['~b*']), users.remove('u8')])
+  for (const call of calls) assert.ok(call.callCount() < 100, `${call.callCount()} calls`)
+  assert.deepEqual(
+    changes.map(({ action, target }) => `${action} ${target}`),
+    ['changed u7', 'deleted u8'],
+  )
+  assert.match(registry.users.lines.find((line) => line.includes(' u7 '))!, / ~a\* ~b\* /)
+  assert.equal(registry.users.names.length, names.length)
 })
 
 test('an older version is ignored, and endless conflicts end with an error', async () => {

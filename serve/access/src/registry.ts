@@ -95,6 +95,8 @@ export class AccessRegistry {
   /** The stored users while there is no record. */
   #inherited: UserLines = new Map()
   #version = 0
+  /** The copy that changes edit. It is kept, so that the next one parses only the users that differ. */
+  #copy: Users | undefined
   readonly #updates = new Mutex()
 
   /** Throws `config.invalid`, `access.bad_file`, `access.two_defaults`, or the error of reading the file. */
@@ -218,7 +220,9 @@ export class AccessRegistry {
   }
 
   #draft<Result>(change: (users: Users) => Result): { update: Update<Result>; stored: UserLines; isGrant: boolean } {
-    const draft = new Users(this.users)
+    this.#copy ??= new Users(this.users)
+    const draft = this.#copy
+    draft.hasChannelsAtFirst = this.users.hasChannelsAtFirst
     draft.load(textOfLines(usersInForce(this.#declaration, this.#base.users)))
     const before = rulesByUser(draft)
     const result = change(draft)
@@ -226,7 +230,7 @@ export class AccessRegistry {
     const after = rulesByUser(draft)
     const changes = userChanges(before, after)
     // Parsing proves that the text is valid, because invalid text must never reach the other registries.
-    const lines = draft.parse(draft.lines.join('\n'))
+    const lines = draft.parse(changes.flatMap(({ target }) => draft.get(target)?.line ?? []).join('\n'))
     const stored = new Map(this.#base.users)
     for (const { target: name } of changes) {
       const line = lines.get(name)

@@ -18,7 +18,7 @@ export function userChanges(before: UserRules, after: UserRules): UserChange[] {
   const changes: UserChange[] = []
   for (const [target, rules] of after) {
     const old = before.get(target)
-    if (old?.join(' ') === rules.join(' ')) continue
+    if (old === rules || old?.join(' ') === rules.join(' ')) continue
     const hasNewPasswords = (old ?? []).filter(isHash).join() !== rules.filter(isHash).join()
     const detail = rules.filter((rule) => !isHash(rule)).join(' ') + (hasNewPasswords ? '; passwords changed' : '')
     changes.push({ action: old === undefined ? 'created' : 'changed', target, detail })
@@ -30,6 +30,7 @@ export function userChanges(before: UserRules, after: UserRules): UserChange[] {
 /** Whether a user may do something that it could not do before. In doubt, a change counts as a grant. */
 export function grantsAny(before: UserRules, after: UserRules): boolean {
   return [...after].some(([name, groups]) => {
+    if (groups === before.get(name)) return false
     const [old, rules] = [before.get(name) ?? [], groups].map((group) => group.join(' ').split(' '))
     const isDenial = (rule: string): boolean => /^(-|resetchannels$)/.test(rule)
     const adds = rules.some((rule) => !isDenial(rule) && !old.includes(rule))

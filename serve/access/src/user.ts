@@ -60,6 +60,9 @@ export class User {
   /** Indexed by command number. An element is 1 if that command is allowed regardless of its arguments. */
   readonly #always: Uint8Array
   #hasChannelsAtFirst: boolean
+  /** Kept until the user changes, because a change of one user compares all. */
+  #rules: readonly string[] | undefined
+  #line: string | undefined
 
   constructor(name: string, catalogue: Catalogue, hasChannelsAtFirst: boolean) {
     this.name = name
@@ -84,6 +87,7 @@ export class User {
   }
 
   become(other: User): void {
+    this.#rules = this.#line = undefined
     this.since = other.since
     this.isEnabled = other.isEnabled
     this.isOpen = other.isOpen
@@ -126,19 +130,27 @@ export class User {
     return [this.isEnabled ? 'on' : 'off', ...(this.isOpen ? ['nopass'] : [])]
   }
 
-  /** The rules that recreate this user, as in ACL LIST and ACL files. */
-  get rules(): string[] {
+  /** The rules that recreate this user, as in ACL LIST and ACL files. It is the same array until the user changes. */
+  get rules(): readonly string[] {
     const [own, ...more] = this.#selectors as [Selector, ...Selector[]]
-    return [
+    this.#rules ??= [
       ...this.flags,
       ...this.#hashes.map((hash) => `#${hash}`),
       ...own.rules,
       ...more.map((selector) => `(${selector.rules.join(' ')})`),
     ]
+    return this.#rules
+  }
+
+  /** Its line in an ACL file. */
+  get line(): string {
+    this.#line ??= `user ${this.name} ${this.rules.join(' ')}`
+    return this.#line
   }
 
   /** Applies a rule. Errors: `access.*`. */
   apply(rule: string): void {
+    this.#rules = this.#line = undefined
     const word = rule.toLowerCase()
     if (word === 'on') this.isEnabled = true
     else if (word === 'off') this.isEnabled = false

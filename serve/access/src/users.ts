@@ -60,7 +60,7 @@ export class Users {
 
   /** The users in ACL file format, one line each. */
   get lines(): string[] {
-    return this.names.map((name) => lineOf(this.#byName.get(name) as User))
+    return this.names.map((name) => (this.#byName.get(name) as User).line)
   }
 
   /** Whether rate limits (rates.ts) are on, in which case no user skips checks. */
@@ -128,7 +128,7 @@ export class Users {
 
   /** Returns the users of an ACL file in the form of `lines`, by name. Throws `access.bad_file`, listing every invalid line. */
   parse(text: string, path?: string): Map<string, string> {
-    return new Map(Array.from(this.#read(text, path), ([name, user]) => [name, lineOf(user)]))
+    return new Map(Array.from(this.#read(text, path), ([name, user]) => [name, user.line]))
   }
 
   /**
@@ -136,17 +136,19 @@ export class Users {
    * stays unchanged. Throws `access.bad_file`, with nothing changed.
    */
   load(text: string, since?: ReadonlyMap<string, number>): void {
-    const loaded = this.#read(text)
-    if (since !== undefined) for (const [name, user] of loaded) user.since = since.get(name) ?? unrecorded
-    const renewed: User[] = []
+    const sinceOf = (name: string): number => (since === undefined ? 0 : (since.get(name) ?? unrecorded))
     const before = [...this.#byName.values()]
+    const unchanged = before.filter((user) => user.since === sinceOf(user.name))
+    const loaded = this.#read(text, undefined, new Map(unchanged.map((user) => [user.line, user])))
+    for (const [name, user] of loaded) user.since = sinceOf(name)
+    const renewed: User[] = []
     if (!loaded.has(defaultUserName)) loaded.set(defaultUserName, this.default)
     for (const user of before) {
       const now = loaded.get(user.name)
       if (now === undefined) {
         this.#byName.delete(user.name)
         this.#retire(user)
-      } else if (lineOf(user) === lineOf(now) && user.since === now.since) loaded.delete(user.name)
+      } else if (user.line === now.line && user.since === now.since) loaded.delete(user.name)
       else {
         if (user.since !== unrecorded && user.since !== now.since) renewed.push(user)
         user.become(now)
@@ -163,10 +165,16 @@ export class Users {
     }
   }
 
-  #read(text: string, path?: string): Map<string, User> {
+  /** `known` has the users that need no parsing, by their lines. */
+  #read(text: string, path?: string, known?: ReadonlyMap<string, User>): Map<string, User> {
     const users = new Map<string, User>()
     const faults: string[] = []
     for (const [index, line] of text.split('\n').entries()) {
+      const user = known?.get(line)
+      if (user !== undefined && !users.has(user.name)) {
+        users.set(user.name, user)
+        continue
+      }
       const words = line.split(/[ \t\r]+/).filter((word) => word !== '')
       if (words.length === 0 || words[0]?.startsWith('#')) continue
       const fault = this.#readLine(words, users)
@@ -217,10 +225,6 @@ export class Users {
     user.isFree = !this.#isCounted && user.allowsAll
     user.settle()
   }
-}
-
-function lineOf({ name, rules }: User): string {
-  return `user ${name} ${rules.join(' ')}`
 }
 
 function applyTo(user: User, rule: string): void {
