@@ -2,10 +2,12 @@
 
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
+import { createHash } from 'node:crypto'
 import fs from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
+import { encodeCheckedJson } from '@orbitkv/engine'
 import { missingOpenssl } from '@orbitkv/runtime/certificates'
 import { Redis } from 'ioredis'
 import { root, temporaryFolder } from '../support/files.ts'
@@ -221,6 +223,22 @@ test('the golden record, and the deleted users that release 0.9.0 recorded, refu
   await (await serve()).stop()
   assert.doesNotMatch(read('data/orbit-settings.json'), /ada/)
   assert.equal(fs.existsSync(join(folder, 'data/in-force')), false)
+})
+
+test('beside a server of release 0.10.0, the check names a relative path only if it was edited', async (t) => {
+  const { run, write, folder } = place(t)
+  await run('put key value')
+  const digestOf = (text: string): string => createHash('sha256').update(text).digest('hex').slice(0, 16)
+  const settings = [
+    ['redis.port', ''],
+    ['monitoring.metrics_endpoint', ''],
+    ['persistence.mmap.data_dir', digestOf('"./data"')],
+    ['access.audit_file', digestOf('"audit.log"')],
+  ]
+  const record = encodeCheckedJson({ format: 1, running: { settings, ports: [] }, revoked: [] })
+  fs.writeFileSync(join(folder, 'data/in-force'), record)
+  write('orbit.toml', '[persistence.mmap]\ndata_dir = "./data"\n[access]\naudit_file = "other.log"')
+  assert.match((await run('config check')).stdout, /^A restart changes these settings: access\.audit_file$/m)
 })
 
 test('tls_only covers the etcd API, and refuses a remote peer port without TLS', {

@@ -22,7 +22,9 @@ export function changesOf(next: Configuration, { settings }: Running): Changes {
     const before = settings.get(key.path)
     if (before === undefined) return !isDeepStrictEqual(value, key.setting.default)
     // The next start may have the same variables and flags, although whoever asks has not.
-    return before !== '' && before !== digestOfValue(key.path, value)
+    if (before === '') return false
+    // The record of release 0.10.0 has a path as it was written.
+    return before !== digestOfValue(key.path, value) && before !== digestOf(JSON.stringify(value))
   })
   return { settings: edited.map(({ key }) => key.path) }
 }
