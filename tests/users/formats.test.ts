@@ -56,8 +56,12 @@ test("a coordinator's users move to the store, unless a declared one differs", {
   const file = join(cluster.directory, 'users.acl')
   node.env.ORBIT_REDIS_ACL_FILE = file
   writeFileSync(file, ['admin', 'leaver'].map(lineOf).join('\n'))
+  const records = [...metadata.all('nodes')]
   await assert.rejects(node.start())
   assert.match(node.output, /otherwise than the cluster has them: leaver;/)
+  // The last node of an upgrade raises the cluster version by joining, and the error advises the old release.
+  await metadata.refresh()
+  assert.deepEqual([...metadata.all('nodes')], records, 'the refused node has not joined')
 
   writeFileSync(file, lineOf('admin'))
   await node.start()

@@ -331,6 +331,7 @@ export class Membership {
     const { config } = this.#client
     if (seed !== undefined && config.seed?.directory !== this.state.directory) throw clusterErrors.cannot_seed({ path })
     this.#bindTo(config.id)
+    this.#options.checkJoin?.()
     await this.#claimId()
     this.#reportVersion(await migrateVersion(metadata))
     await this.#save()

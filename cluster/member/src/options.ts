@@ -74,6 +74,8 @@ export interface NodeOptions extends ClientOptions {
   readonly initial: { readonly size: number; readonly shards: number; readonly replicas: number }
   /** Called before the node creates an empty cluster. It rejects if the cluster's data is known to be elsewhere. */
   readonly checkCreation?: (() => Promise<void>) | undefined
+  /** Called once the coordinator's records are read, before the node announces itself and so may raise the version. It throws to refuse. */
+  readonly checkJoin?: (() => void) | undefined
   /** The configured number of replicas, which the cluster may not have granted. */
   readonly replicasWanted?: number | undefined
   /** Why the node would fail after a restart. */

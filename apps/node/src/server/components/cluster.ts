@@ -23,9 +23,10 @@ import { storeOptions } from '../../config/store-options.ts'
 import { Repository } from '../../directory/backup/repository.ts'
 import { clusterPath } from '../../directory/cluster.ts'
 import { optionsFromRecord } from '../../directory/recorded.ts'
+import { accessRegistry } from '../access.ts'
 import { renewClusterCertificates } from '../cluster/certificates.ts'
 import { clientOptions, configuredPeers } from '../cluster/connect.ts'
-import { clusterHandle } from '../cluster/handle.ts'
+import { clusterHandle, clusterOf } from '../cluster/handle.ts'
 import { clusterMetrics } from '../cluster/metrics.ts'
 import { fewReplicaWarnings, keptReplicaWarnings } from '../cluster/replica-warnings.ts'
 import { findSeed } from '../cluster/seed.ts'
@@ -34,6 +35,7 @@ import { httpExtensions } from '../http-extensions.ts'
 import { peerPortOf } from '../listener.ts'
 import { nodeWarnings } from '../monitoring/warnings.ts'
 import { regionMetrics } from '../region/metrics.ts'
+import { assertDeclaredAgree } from '../users/coordinator.ts'
 import { checkNewCluster } from '../verdict/directory.ts'
 import { restartTest } from '../verdict/watch.ts'
 import { shareOfMachine } from './shards.ts'
@@ -121,6 +123,7 @@ async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<N
     peers: configuredPeers(config),
     initial: { size, shards, replicas },
     checkCreation: () => checkNewCluster(worker),
+    checkJoin: () => assertDeclaredAgree(clusterOf(worker)!, worker.shared(accessRegistry)),
     resources: {
       descriptors: worker.disk.openFilesLeft(),
       memoryBytes: memoryBytes(),

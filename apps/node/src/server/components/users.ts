@@ -15,7 +15,7 @@ import { accessRegistry } from '../access.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { onReload } from '../reload.ts'
-import { assertDeclaredAgree, inheritedUsers, mayHaveRecord } from '../users/coordinator.ts'
+import { inheritedUsers, mayHaveRecord } from '../users/coordinator.ts'
 import { usersService } from '../users/record.ts'
 import { UserStore } from '../users/store.ts'
 import { openHostRefusals } from '../verdict/access.ts'
@@ -37,7 +37,6 @@ export function start(worker: WorkerContext, ports: PeerPorts): Component {
   if (worker.index === 0) for (const { error } of revokedRefusals(worker.config, registry)) throw error
   const exposed = registry.isOpenToAll ? openHostRefusals(worker.config) : []
   registry.awaitStored()
-  if (node !== undefined) assertDeclaredAgree(node, registry)
   const catchUp = async (timeoutMs: number): Promise<void> => {
     await store.refresh(timeoutMs)
     if (worker.index === 0) await store.settle()
