@@ -21,8 +21,8 @@ const files = {
     const orphan = () => void execSync('sleep 0.1 &')
     export const Job = defineActor({ name: 'job', state: () => ({}), methods: { orphan } })`,
 }
-const anyTime = `put a 1, get a, scan --limit 1, del a, import /etc/orbitkv/rows.csv --key id, export - --format ndjson, stats,
-  verify, backup, backup list, backup verify, backup prune --keep 30d, restore --from /backups --data /tmp/restored`
+const anyTime = `put a 1, get a, scan --limit 1, del a, import /etc/orbitkv/rows.csv --key id, export - --format ndjson --plain,
+  stats, verify, backup, backup list, backup verify, backup prune --keep 30d, restore --from /backups --data /tmp/restored`
 const whileRunning = `config check, clients, slow, top, disk, debug bundle, actors call job a orphan, actors list job,
   actors reload, orders halt --instrument A`
 const whileStopped = 'compact, repair --dry-run, unlock, convert --to lsm_tree'
