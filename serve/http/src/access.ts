@@ -323,7 +323,13 @@ export class Caller {
 
   #deny(reason: DenialReason, object: string, what: string): never {
     this.#log(reason, object, this.user.name)
-    throw httpErrors.forbidden({ user: this.user.name, what: this.hasToken ? `${what}, with this token` : what })
+    // A key may be secret, but the name of its keyspace or actor type is not.
+    const scope = reason === 'key' ? /^(?:keyspace|actor):[^:]{1,256}:/.exec(object)?.[0] : undefined
+    const hint = scope === undefined ? '' : ` (for its rules, the key starts with ${scope})`
+    throw httpErrors.forbidden({
+      user: this.user.name,
+      what: `${what}${this.hasToken ? ', with this token' : ''}${hint}`,
+    })
   }
 
   #log(reason: DenialReason, object: string, user: string): void {

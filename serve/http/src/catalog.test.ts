@@ -107,3 +107,13 @@ test('a user sees only the keyspaces and histories of their rights, and is told 
     [200, 200, true, 200],
   ])
 })
+
+test('a refusal names the keyspace, but not the key', async (t) => {
+  const { send, access } = await serve(t, await openShards(t))
+  await access.update((users) => users.set('clerk', ['on', '>pw', '+@all', '~app:*']))
+  const headers = { authorization: `Basic ${btoa('clerk:pw')}` }
+  const { message } = (await send('GET /v1/history/secret?keyspace=issues&keyCodec=utf8', undefined, headers)).json
+    .error
+  assert.match(message, /starts with keyspace:issues:\)$/)
+  assert.doesNotMatch(message, /secret/)
+})
