@@ -37,7 +37,11 @@ test('operating a cluster', { skip: missingEtcd }, async (t) => {
   await t.test('a standalone directory seeds it, and stays as it was', async () => {
     const store = await open(n1.data)
     await store.put('seeded', seeded)
+    const taken = join(cluster.directory, 'taken')
+    await store.backup(taken)
     await store.close()
+    const refused = await orbit(['serve', '--data', n1.data], { env: { ...n1.env, ORBIT_BACKUP_TARGET: taken } })
+    assert.match(refused.stderr, /cli\.target_taken/)
     await n1.start()
     await Promise.all([n2.start(), n3.start()])
     await command(schemas.clusterStatus, 0, 'status', '--wait', '2m')

@@ -41,7 +41,7 @@ export const cliErrors = defineErrors('cli', {
   },
   users_differ: {
     retry: 'no',
-    text: 'the configuration declares these users otherwise than the cluster has them: {users}; remove them from the ACL file or redis.requirepass, and the cluster keeps them as they are, or run ACL SAVE on release 0.10.0',
+    text: 'the configuration declares these users otherwise than the cluster has them: {users}; remove them from the ACL file or redis.requirepass, and the cluster keeps them as they are, or run ACL SAVE on release 0.10.0 and give every node that file',
   },
   users_revoked: {
     retry: 'no',
@@ -66,6 +66,10 @@ export const cliErrors = defineErrors('cli', {
   store_elsewhere: {
     retry: 'no',
     text: 'there is no store in {path}, but {evidence}; {remedy}, or pass --new once to start empty',
+  },
+  target_taken: {
+    retry: 'no',
+    text: '{target} holds the backups of another owner, so the new cluster could make none; set another backup.target, or pass --new once and then run the `orbit backup adopt` that a backup advises',
   },
   tls_clients: { retry: 'no', text: 'tls-auth-clients is {word}; it must be yes, optional or no' },
   tls_authorities: {

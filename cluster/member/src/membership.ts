@@ -373,7 +373,7 @@ export class Membership {
       throw coordinatorErrors.state_lost({ cluster: existing.id })
     }
     try {
-      if (seed === undefined) await this.#options.checkCreation?.()
+      await this.#options.checkCreation?.()
     } catch (error) {
       // What the check has found may be the work of a cluster that another node has created meanwhile.
       await this.#client.metadata.refresh()

@@ -72,7 +72,7 @@ export interface NodeOptions extends ClientOptions {
   readonly peers: readonly Address[]
   /** Used only by the node that creates the cluster. */
   readonly initial: { readonly size: number; readonly shards: number; readonly replicas: number }
-  /** Called before the node creates an empty cluster. It rejects if the cluster's data is known to be elsewhere. */
+  /** Called before the node creates a cluster. It rejects if the backup target belongs to other data. */
   readonly checkCreation?: (() => Promise<void>) | undefined
   /** Called once the coordinator's records are read, before the node announces itself and so may raise the version. It throws to refuse. */
   readonly checkJoin?: (() => void) | undefined

@@ -43,6 +43,7 @@ export const exitCodes = {
       'cli.users_file',
       'cli.backups_off',
       'cli.store_elsewhere',
+      'cli.target_taken',
       'cli.private_tmp',
       'cli.undeclared_login',
       'cli.users_differ',

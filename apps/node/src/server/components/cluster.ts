@@ -122,7 +122,7 @@ async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<N
     advertisedHost: config.get('cluster.advertise') || config.get('cluster.host'),
     peers: configuredPeers(config),
     initial: { size, shards, replicas },
-    checkCreation: () => checkNewCluster(worker),
+    checkCreation: () => checkNewCluster(worker, seed !== undefined),
     checkJoin: () => assertDeclaredAgree(clusterOf(worker)!, worker.shared(accessRegistry)),
     resources: {
       descriptors: worker.disk.openFilesLeft(),

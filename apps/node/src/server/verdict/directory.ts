@@ -224,13 +224,15 @@ export function backupTargetOf(config: Configuration): string {
   return target === '' || target.includes('://') ? valueWithoutSecrets(target) : resolve(target)
 }
 
-/** A node must not create an empty cluster beside the backups of another. A standby may share its primary's target. */
+/** A node must not create a cluster beside other backups, since it could make none. A standby may share its primary's target. */
 export async function checkNewCluster(
   options: RepositoryOptions & { readonly isNew?: boolean | undefined },
+  hasData: boolean,
 ): Promise<void> {
   const { config, isNew } = options
   if (isNew || config.get('backup.target') === '' || config.get('region.primary') !== '') return
-  if (await targetHolds(options, (key) => backupName.test(key))) throw otherBackupsError(config)
+  if (!(await targetHolds(options, (key) => backupName.test(key)))) return
+  throw hasData ? cliErrors.target_taken({ target: backupTargetOf(config) }) : otherBackupsError(config)
 }
 
 function otherBackupsError(config: Configuration): OrbitError {
