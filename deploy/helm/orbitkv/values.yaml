@@ -55,7 +55,7 @@ serviceAccount:
   annotations: {}
 
 etcd:
-  # Client URLs of an existing etcd. Empty: the chart runs its own, which requires a password.
+  # Client URLs of an existing etcd. Empty: the chart runs its own, which requires a password of clients and a certificate of peers.
   endpoints: []
   image: quay.io/coreos/etcd:v3.5.21
   # Fixed at installation.

@@ -37,6 +37,14 @@ spec:
       env: [{ name: NODE_EXTRA_CA_CERTS, value: /tls/ca.crt }]
       volumeMounts: [{ name: tls, mountPath: /tls }]
       securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }`
+/** Prints what each peer port of etcd answers to a pod without a certificate, over HTTP and then over TLS. */
+const askPeerPorts = `process.env.NODE_TLS_REJECT_UNAUTHORIZED = '0'
+for (const scheme of ['http', 'https']) {
+  for (const member of [0, 1, 2]) {
+    const reply = fetch(scheme + '://${name}-etcd-' + member + '.${name}-etcd:2380/members')
+    console.log(await reply.then(({ status }) => status, ({ cause }) => cause.code))
+  }
+}`
 
 export async function helm(t: TestContext, lab: Lab): Promise<void> {
   await lab.engine.run(`etcd=$(grep -oP 'image: \\K.*etcd.*' deploy/helm/orbitkv/values.yaml) pause=localhost/orbitkv-test:pause
@@ -63,6 +71,16 @@ export async function helm(t: TestContext, lab: Lab): Promise<void> {
       .size
   }
 
+  /** Waits until every member answers or hangs up, since DNS lags behind a new pod. */
+  function peerAnswers(): Promise<string[]> {
+    return eventually(async () => {
+      const answers = (await shell.run('kubectl exec --stdin client -- node', askPeerPorts)).split('\n')
+      for (const answer of answers) assert.match(answer, /^(\d+|ERR_SSL_.*|ECONNRESET|EPIPE|UND_ERR_SOCKET)$/)
+      return answers
+    })
+  }
+  const assertRefusesPeers = async () => assert.doesNotMatch((await peerAnswers()).join(), /200/)
+
   const notes = await shell.run('helm install db deploy/helm/orbitkv -f values.yaml --dry-run=client')
   const [, service, pods] = /a certificate must name (\S+) and (\S+)/.exec(notes)!
   await shell.run(
@@ -79,6 +97,8 @@ export async function helm(t: TestContext, lab: Lab): Promise<void> {
   const place = shell.within(['kubectl', 'exec', '--stdin', 'client', '--'])
   const writer = startWriter(t, place, [`https://${service}:8080`], `default:${password}`)
   await settle()
+  // This Kubernetes enforces no network policy.
+  assert.deepEqual((await peerAnswers()).slice(0, 3), ['200', '200', '200'])
 
   // The other pods have the released chart's form the first time, and this chart's the second time.
   async function tryBadSetting(): Promise<void> {
@@ -91,6 +111,7 @@ export async function helm(t: TestContext, lab: Lab): Promise<void> {
   await tryBadSetting()
   await upgrade()
   await settle()
+  await assertRefusesPeers()
   const askEtcd = `fetch('http://${name}-etcd:2379/v3/kv/range', { method: 'POST', body: JSON.stringify({ key: 'AA==' }) })`
   const withoutLogin = `kubectl exec ${name}-0 -c orbitkv -- node -e "${askEtcd}.then((reply) => reply.text()).then(console.log)"`
   assert.match(await shell.run(withoutLogin), /user name is empty/)
@@ -112,6 +133,10 @@ export async function helm(t: TestContext, lab: Lab): Promise<void> {
 
   await shell.run(`kubectl delete pvc/data-${name}-1 pod/${name}-1`)
   await settle()
+  await shell.run(`kubectl delete pvc/data-${name}-etcd-1 pod/${name}-etcd-1
+    for state in create condition=Ready; do kubectl wait --for=$state pod/${name}-etcd-1 --timeout 5m; done`)
+  await settle()
+  await assertRefusesPeers()
 
   await writer.pause()
   await shell.run(
@@ -122,6 +147,7 @@ export async function helm(t: TestContext, lab: Lab): Promise<void> {
   const [restore] = manual('operating/kubernetes.md', 'restore.from').split('\n')
   await shell.run(restore.replace('install orbit', 'install db').replace('s3://bucket/orbit', `'${target}'`))
   await settle()
+  await assertRefusesPeers()
 
   await shell.run(uninstall)
   const left = await shell.run(

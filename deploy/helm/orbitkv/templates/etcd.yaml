@@ -4,7 +4,7 @@
 {{- $component := list . "etcd" }}
 {{- $members := list }}
 {{- range until (int .Values.etcd.members) }}
-{{- $members = append $members (printf "%s-%d=http://%s-%d.%s:2380" $name . $name . $domain) }}
+{{- $members = append $members (printf "%s-%d=https://%s-%d.%s:2380" $name . $name . $domain) }}
 {{- end }}
 {{- /* The list of members counts, since the set may be scaled to zero. */}}
 {{- $pod := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "template" "spec" dict | toJson }}
@@ -12,14 +12,17 @@
 {{- if and $installed (ne $installed (len $members)) }}
 {{- fail (printf "etcd.members must stay %d: changing it after the installation can leave etcd without a majority" $installed) }}
 {{- end }}
-{{- $own := printf "http://$(POD).%s" $domain }}
+{{- $own := printf "$(POD).%s" $domain }}
+{{- $tls := dict "client-cert-auth" true "trusted-ca-file" "/data/ca.crt" "cert-file" "/data/peer.crt" "key-file" "/data/peer.key" }}
 {{- $config := dict
   "name" "$(POD)"
   "data-dir" "/data/member"
   "listen-client-urls" "http://0.0.0.0:2379"
-  "advertise-client-urls" (printf "%s:2379" $own)
-  "listen-peer-urls" "http://0.0.0.0:2380"
-  "initial-advertise-peer-urls" (printf "%s:2380" $own)
+  "advertise-client-urls" (printf "http://%s:2379" $own)
+  "listen-peer-urls" "https://0.0.0.0:2380"
+  "initial-advertise-peer-urls" (printf "https://%s:2380" $own)
+  "peer-transport-security" $tls
+  "listen-metrics-urls" "http://0.0.0.0:2381"
   "initial-cluster" (join "," $members)
   "enable-grpc-gateway" true
   "quota-backend-bytes" 1073741824
@@ -32,6 +35,8 @@ metadata:
 data:
   join.mjs: |
     {{- .Files.Get "files/join-etcd.mjs" | nindent 4 }}
+  etcd-certificates.mjs: |
+    {{- .Files.Get "files/etcd-certificates.mjs" | nindent 4 }}
   secure.mjs: |
     {{- .Files.Get "files/secure-etcd.mjs" | nindent 4 }}
 ---
@@ -88,8 +93,10 @@ spec:
           ports:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
+            - { name: health, containerPort: 2381 }
           readinessProbe:
-            httpGet: { path: /health, port: client }
+            # A member has this port only once its peers need certificates.
+            httpGet: { path: /health, port: health }
             timeoutSeconds: 5
           volumeMounts:
             - { name: data, mountPath: /data }
