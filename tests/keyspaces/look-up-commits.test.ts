@@ -3,14 +3,13 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { collect, openShards, serve } from '@orbitkv/http/suite'
-import { type Database, openDatabase, structured } from 'orbitkv'
+import { type OrbitTransaction, openDatabase, structured } from 'orbitkv'
 
 interface User {
   readonly mail: string
   readonly team: string
   readonly visits: number
 }
-type Transaction = Parameters<Parameters<Database['transact']>[0]>[0]
 
 const indexes = {
   byMail: { fields: ['mail'], unique: true },
@@ -48,11 +47,11 @@ test('a transaction that changes the record that it has looked up commits on one
 test('a transaction runs again if its look-up would find something else, wherever the records are', async (t) => {
   const { db, users } = await start(t)
   const notes = db.keyspace<string>('notes')
-  const byMail = async (tx: Transaction) => (await users.in(tx).index('byMail').get('m'))?.key
-  const byTeam = async (tx: Transaction) => (await users.in(tx).index('byTeam').get('red'))?.key
-  const firstOf = (name: 'byMail' | 'byBoth', gte: string) => async (tx: Transaction) =>
+  const byMail = async (tx: OrbitTransaction) => (await users.in(tx).index('byMail').get('m'))?.key
+  const byTeam = async (tx: OrbitTransaction) => (await users.in(tx).index('byTeam').get('red'))?.key
+  const firstOf = (name: 'byMail' | 'byBoth', gte: string) => async (tx: OrbitTransaction) =>
     (await collect(users.in(tx).index(name).range({ gte, limit: 1 })))[0].key
-  const cases: [(tx: Transaction) => Promise<string | undefined>, (id: string) => Promise<unknown>][] = [
+  const cases: [(tx: OrbitTransaction) => Promise<string | undefined>, (id: string) => Promise<unknown>][] = [
     [byMail, (id) => users.batch().put('z', userOf('other')).put(id, userOf('m')).commit()],
     [byMail, (id) => users.batch().delete('z').put(id, userOf('m')).commit()],
     [byTeam, (id) => users.put(id, userOf('other'))],
