@@ -89,3 +89,19 @@ test('records that a unique index takes share their commits across the shards of
   assert.deepEqual([stored, replaced, await users.index('byMail').count()], [501, 2, 500])
   assert.equal((await users.get('u499'))?.mail, 'last')
 })
+
+test('a record that is too large for a request does not make those before it count as replaced', async (t) => {
+  const folder = temporaryFolder(t).path
+  const { url } = await serve(t, await openShards(t, 2), { limits: { bodyBytesMax: 2 ** 16 } })
+  const db = await openDatabase(url)
+  t.after(() => db.close())
+  const users = db.keyspace<{ mail: string; city?: string }>('users', { indexes })
+  await users.index('byMail').ready()
+  const rows = Array.from({ length: 120 }, (_, at) => `u${at},m${at},${at === 110 ? 'x'.repeat(2 ** 16) : 'x'}\n`)
+  writeFileSync(join(folder, 'd.csv'), `id,mail,note\n${rows.join('')}`)
+  const line = `import d.csv --key id --keyspace users --on-error skip --json --url ${url}`
+  const { stdout, stderr } = await runInProcess(line.split(' '), { folder })
+  assert.equal(stderr, '')
+  const { stored, replaced, rejected } = JSON.parse(stdout)
+  assert.deepEqual([stored, replaced, rejected, await users.count()], [119, 0, 1, 119])
+})

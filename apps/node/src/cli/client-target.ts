@@ -29,12 +29,11 @@ interface JsonResult {
   readonly error?: ConstructorParameters<typeof ServerError>[0]
 }
 
-/** A shard serves nobody else while it applies a commit. */
-const commitEntriesMax = 100
-
 export class ClientTarget implements Target {
   readonly label: string
   readonly valueBytesMax = undefined
+  /** A shard serves nobody else while it applies a commit. */
+  readonly aloneEntriesMax = 100
   keysLeftOut = 0
   readonly client: Client
   readonly #clock: Clock
@@ -136,13 +135,10 @@ export class ClientTarget implements Target {
   async writeAlone(entries: Entries): Promise<SiftedReport> {
     const before = await this.#batch(entries.map(({ key }) => this.#getOf(key)))
     const refused = new Map<Entries[number], string>()
-    for (let at = 0; at < entries.length; at += commitEntriesMax) {
-      const part = entries.slice(at, at + commitEntriesMax)
-      const puts = part.map((entry) => this.#putOf(entry))
-      if (await this.#commitsAll(puts)) continue
-      for (const [place, { error }] of (await this.#send(puts)).entries())
-        if (error !== undefined) refused.set(part[place], refusalOf(new ServerError(error)))
-    }
+    const puts = entries.map((entry) => this.#putOf(entry))
+    if (!(await this.#commitsAll(puts)))
+      for (const [at, { error }] of (await this.#send(puts)).entries())
+        if (error !== undefined) refused.set(entries[at], refusalOf(new ServerError(error)))
     const keys = new Set<string>()
     const isRepeated = (key: Uint8Array): boolean => keys.size === keys.add(Buffer.from(key).toString('latin1')).size
     const replacing = entries.filter((one, at) => !refused.has(one) && (isRepeated(one.key) || before[at].entry))

@@ -40,11 +40,11 @@ export async function writeSifted(
       await write(part.slice(part.length >> 1))
     }
   }
-  for (const part of independentParts(keyspace, entries)) await write(part)
+  for (const part of independentParts(keyspace, entries, target.aloneEntriesMax ?? Infinity)) await write(part)
   return { replaced, refused }
 }
 
-function independentParts(keyspace: KeyspaceDefinition, entries: readonly Entry[]): Entry[][] {
+function independentParts(keyspace: KeyspaceDefinition, entries: readonly Entry[], entriesMax: number): Entry[][] {
   const view = new KeyspaceView(keyspace as never)
   const indexes = keyspace.indexes.flatMap((index) => (index.fields ? view.declared(index as never) : []))
   function claimsOf({ key, value }: Entry): string[] | undefined {
@@ -67,8 +67,8 @@ function independentParts(keyspace: KeyspaceDefinition, entries: readonly Entry[
       parts.push([])
       claimed = claims && new Set()
     }
-    parts.at(-1)!.push(entry)
     for (const claim of claims ?? []) claimed!.add(claim)
+    if (parts.at(-1)!.push(entry) === entriesMax) claimed = undefined
   }
   return parts
 }

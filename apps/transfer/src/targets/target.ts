@@ -67,6 +67,8 @@ export interface Target {
    * throws because of an entry, it has stored nothing.
    */
   writeAlone?(entries: readonly Entry[]): Promise<SiftedReport>
+  /** The most entries that one call of `writeAlone` should have. */
+  readonly aloneEntriesMax?: number
   stats(): Promise<Readonly<Record<string, unknown>>>
   close(): Promise<void>
 }
