@@ -3,7 +3,7 @@
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import http2, { type ServerHttp2Stream } from 'node:http2'
 import type { Socket } from 'node:net'
-import { MiB } from '@orbitkv/base'
+import { KiB, MiB } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import {
   type CallStream,
@@ -29,6 +29,7 @@ const http2Options = {
 }
 /** Such a backlog need not wait for a round. */
 const shortReplyBytesMax = 1024
+const frameBytes = 16 * KiB
 const streamIdMax = 2 ** 31 - 1
 const withTrailers = { waitForTrailers: true, sendDate: false }
 
@@ -77,9 +78,13 @@ class NodeHttp2Stream implements CallStream {
   /**
    * nghttp2 serves the oldest stream first. While the connection's window is closed, younger streams may not have had their turn,
    * so this one offers a single byte. That leaves them the next window, and tells this stream when it has opened.
+   *
+   * In Node 22 the streams alternate frame by frame instead. Through a narrow window, no larger piece would end for a long time.
    */
   #nextPieceBytes(): number {
-    return this.unsentBytes > shortReplyBytesMax && this.awaitsTurn ? 1 : pieceBytesMax
+    if (this.unsentBytes <= shortReplyBytesMax) return pieceBytesMax
+    const windowBytes = this.#stream.session?.state.remoteWindowSize ?? 0
+    return windowBytes === 0 ? 1 : windowBytes <= pieceBytesMax ? frameBytes : pieceBytesMax
   }
 
   get awaitsTurn(): boolean {
