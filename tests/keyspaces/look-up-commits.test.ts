@@ -3,6 +3,8 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { collect, openShards, serve } from '@orbitkv/http/suite'
+import type { Call } from '@orbitkv/routing'
+import { realClock } from '@orbitkv/runtime'
 import { type OrbitTransaction, openDatabase, structured } from 'orbitkv'
 
 interface User {
@@ -25,7 +27,7 @@ async function start(t: TestContext) {
   t.after(() => db.close())
   const users = db.keyspace('users', { value: structured<User>(), indexes })
   for (const name of ['byMail', 'byBoth', 'byTeam'] as const) await users.index(name).ready()
-  return { stores: shards.stores, db, users }
+  return { ...shards, db, users }
 }
 
 test('a transaction that changes the record that it has looked up commits on one shard', async (t) => {
@@ -69,4 +71,47 @@ test('a transaction runs again if its look-up would find something else, whereve
       })
       assert.deepEqual(seen, ['z', id])
     }
+})
+
+test('no write takes the value of a record that expires while the transaction that has looked it up commits', async (t) => {
+  const { router, host, db, users } = await start(t)
+  const notes = db.keyspace<string>('notes')
+  const shardOf = (key: string): number => router.slots.shardOfKey(Buffer.from(key))
+  const [note, ...others] = ids.filter((id) => shardOf(id) !== shardOf('z'))
+  let nowMs = Date.now()
+  t.mock.method(realClock, 'now', () => nowMs)
+  let onPrepared: (() => Promise<unknown>) | undefined
+  async function call(given: Call) {
+    const reply = await host.call(given)
+    if (Object(given.request).kind === 'prepare' && given.shard === shardOf('z')) await onPrepared?.()
+    return reply
+  }
+  router.locator = { slots: router.slots, locate: () => ({ call }) }
+  const { locks } = host.shard(shardOf('z'))!
+  const { acquire } = locks
+  let onWait = () => {}
+  t.mock.method(locks, 'acquire', (...request: Parameters<typeof acquire>) => {
+    if (!locks.isFree(...request)) onWait()
+    return acquire.apply(locks, request)
+  })
+  for (const rival of [...others, '{z}']) {
+    await users.clear()
+    await users.put('z', userOf('m'), { ttl: 100 })
+    let taking: Promise<unknown> | undefined
+    let outcome: unknown
+    onPrepared = async () => {
+      onPrepared = undefined
+      nowMs += 100
+      const waiting = new Promise((resolve) => {
+        onWait = () => resolve('waits')
+      })
+      taking = users.put(rival, userOf('m')).then(() => 'has the value')
+      outcome = await Promise.race([waiting, taking])
+    }
+    await db.transact(async (tx) => {
+      assert.equal((await users.in(tx).index('byMail').get('m'))?.key, 'z')
+      notes.in(tx).put(note, 'seen')
+    })
+    assert.deepEqual([rival, outcome, await taking], [rival, 'waits', 'has the value'])
+  }
 })

@@ -8,6 +8,7 @@ import { type ShardOwner, storeErrors } from '@orbitkv/store'
 import { checkSize, coordinate, type Decision, type Part, type Vote } from '@orbitkv/transactions'
 import { kvErrors } from './errors.ts'
 import { fieldClaimsOf, fieldEntrySizes, uniqueFieldsOf } from './indexes/field-claims.ts'
+import { heldValueOf } from './indexes/holders.ts'
 import { checkWritable, isHeldInLog } from './indexes/updates.ts'
 import { lockedKeysOf } from './locked-keys.ts'
 import {
@@ -233,6 +234,7 @@ function partsOf(
     }
     const slot = slotOfRead(condition)
     if (slot === undefined) checkComparable(map, condition)
+    else if ('holder' in condition) lockUnique(map.shardOfSlot(slot), heldValueOf(condition))
     for (const id of slot === undefined ? map.shards : [map.shardOfSlot(slot)]) {
       workOn(id, slot).conditions.push([index, slot === undefined ? narrowed(condition, map, id) : condition])
     }

@@ -8,6 +8,7 @@ import { toLatin1 } from '@orbitkv/bytes/portable'
 import { partitionBytesOf } from '@orbitkv/codecs'
 import type { LockedKeys } from '@orbitkv/shard'
 import { hashOfFields } from './indexes/entries.ts'
+import { heldValueOf } from './indexes/holders.ts'
 import type { Condition, Get, KvRequest, Mutation, NamedKeyspace, Scan } from './messages.ts'
 import { commonPrefix } from './ranges.ts'
 
@@ -59,9 +60,12 @@ export function lockedKeysOf(mutations: readonly Written[], read: readonly (Cond
   }
   for (const one of read) {
     if ('key' in one) reads.push(spaceOf(one.keyspace) + toLatin1(one.key))
-    else if ('holder' in one && one.holder !== undefined) reads.push(spaceOf(one.keyspace) + toLatin1(one.holder))
-    else if ('claimed' in one) {
-      const names = one.isOwn ? writes : reads
+    else if ('holder' in one && one.holder !== undefined) {
+      // No lock keeps the record from expiring, so its value is locked too.
+      const value = spaceOf(one.keyspace, 'values', one.index!.name) + toLatin1(heldValueOf(one))
+      reads.push(spaceOf(one.keyspace) + toLatin1(one.holder), value)
+    } else if ('claimed' in one) {
+      const names = one.isOwn === undefined ? reads : writes
       names.push(spaceOf(one.keyspace, 'values', one.index.name) + toLatin1(one.claimed))
       // A write within one partition does not name its values in an index of fields.
       if (one.isOwn && partitionBytesOf(one.claimed) > 0) ranges.push(keysOfPartition(one.keyspace, one.claimed))

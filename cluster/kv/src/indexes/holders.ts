@@ -1,6 +1,6 @@
 /**
- * Narrows the validation of a look-up that has found a record by a unique value. While that record is unchanged, no other can
- * take its value. So the commit needs only the record's shard, and locks only its key.
+ * Narrows the validation of a look-up that has found a record by a unique value. Any write that takes the value checks that
+ * record's shard. So the commit needs only that shard, and locks only the key and the value.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -18,6 +18,11 @@ export function withHolders(owner: ShardOwner, write: Write): Write {
     return holder === undefined ? one : { ...one, holder }
   }
   return { ...write, conditions: write.conditions.map(narrowed) }
+}
+
+/** The index key that the holder of a narrowed condition has. */
+export function heldValueOf({ range }: Pick<RangeCondition, 'range'>): Uint8Array {
+  return range.gte.subarray(0, -1)
 }
 
 /** An entry is `INDEX_KEY 0 KEY`. The range of such a look-up goes from `INDEX_KEY 0` to just after the entry. */
