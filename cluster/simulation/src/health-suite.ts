@@ -46,6 +46,20 @@ for (const [fault, kind] of [
   )
 }
 
+scenario(
+  'a node that serves without its registration is down, so the cluster is not healthy',
+  async (cluster, _, a) => {
+    const { admin, clock, coordinator } = cluster
+    coordinator.remove(`live/${a.name}`)
+    await admin.metadata.refresh()
+    const { health, nodes, shards } = await clusterStatus(admin)
+    const down = nodes.filter(({ live }) => !live).map(({ id }) => id)
+    assert.deepEqual([health, down, shards[0].health], ['degraded', [a.name], 'healthy'])
+    await clock.sleep(3000)
+    assert.equal((await clusterStatus(admin)).health, 'healthy')
+  },
+)
+
 scenario('when every disk hangs, all nodes say so, and none gives way or is replaced', async (cluster, leader) => {
   await cluster.clock.sleep(2000)
   const elections = logged(cluster, /electing/)

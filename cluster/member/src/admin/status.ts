@@ -81,13 +81,16 @@ export async function clusterStatus(client: ClusterClient): Promise<ClusterStatu
   if (claims.some(({ id, epoch }) => epoch > (client.metadata.get('shards', id)?.epoch ?? 0)))
     await client.metadata.refresh()
   const { id, size, replicas, split } = client.config
-  const { health, shards, unservedSlots, ...backups } = summarize(client, claims, conditions)
+  const { health: ofService, shards, unservedSlots, ...backups } = summarize(client, claims, conditions)
+  // A node serves without its lease, but its replicas are replaced if it stays without one.
+  const isRegistered = shards.every(({ replicas }) => replicas.every(({ node }) => client.isLive(node)))
+  const health = worst([ofService, isRegistered ? 'healthy' : 'degraded'])
   // A node of a healthy cluster is within its peers' reach, and so only busy.
   const silence = (node: string, { peer }: NodeRecord['endpoints']): NodeProblem[] => {
     if (isOutdated(client.metadata, node))
       return [{ kind: 'link', text: 'its release is too old for this cluster; upgrade it' }]
     const text = `it is registered, but does not answer at ${peer.host}:${peer.port}; if it runs, check its cluster.advertise and the firewall`
-    return health === 'healthy' ? [] : [{ kind: 'link', text }]
+    return ofService === 'healthy' ? [] : [{ kind: 'link', text }]
   }
   const nodes = [...client.metadata.all('nodes').values()]
     .filter(({ state }) => state !== 'removed')
