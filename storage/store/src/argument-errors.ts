@@ -22,6 +22,6 @@ export const argumentErrors = defineErrors(area, {
     retry: 'no',
     text: 'the keyspace {keyspace} has the value codec {found}, not {asked}; use that codec, or copy the values to a new keyspace',
   },
-  no_such_index: { retry: 'no', text: 'the keyspace {keyspace} has no index {index}: declare it in its options' },
+  no_such_index: { retry: 'no', text: 'the keyspace {keyspace} has no index {index}; declare it and call ready' },
   schema_async: { retry: 'no', text: 'the schema of {keyspace} returned a promise; it must be synchronous' },
 })
