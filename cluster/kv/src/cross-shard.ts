@@ -71,7 +71,7 @@ export async function writeAcrossShards(
   const { owner } = shard.store
   const claims = fieldClaimsOf(owner, given.mutations).map((claim) => ({ ...claim, isOwn: false }))
   const write = claims.length === 0 ? given : { ...given, conditions: [...given.conditions, ...claims] }
-  const { parts, checks } = partsOf(shard, write)
+  const { parts, checks, itemCount } = partsOf(shard, write)
   const plannedFor = uniqueFieldsOf(owner, given.mutations)
   let isOutdated = false
   const decide = (
@@ -99,6 +99,7 @@ export async function writeAcrossShards(
         service: serviceName,
         parts,
         checks,
+        itemCount,
         acknowledgement,
         timeoutMs: write.timeoutMs,
         ticket: write.ticket,
@@ -189,7 +190,7 @@ function withLifetime(owner: ShardOwner, put: Put, kept: Lifetime): Mutation {
 function partsOf(
   shard: Shard,
   { conditions, mutations, intent }: Write,
-): Record<'parts' | 'checks', Map<number, Part<Work>>> {
+): Record<'parts' | 'checks', Map<number, Part<Work>>> & { itemCount: number } {
   const map = shard.router.slots
   const parts = new Map<number, { slots: number[] | 'all'; lastSlot: number; work: Work }>()
   const workOn = (id: number, slot: number | undefined): Work => {
@@ -239,9 +240,10 @@ function partsOf(
       workOn(id, slot).conditions.push([index, slot === undefined ? narrowed(condition, map, id) : condition])
     }
   }
-  const plan = { parts: new Map<number, Part<Work>>(), checks: new Map<number, Part<Work>>() }
+  const plan = { parts: new Map<number, Part<Work>>(), checks: new Map<number, Part<Work>>(), itemCount: 0 }
   for (const [id, part] of parts) {
     const own = { mutations: part.work.mutations, conditions: part.work.conditions.map(([, condition]) => condition) }
+    plan.itemCount += own.mutations.length + own.conditions.length
     const isCheck = own.mutations.length === 0 && own.conditions.every((one) => 'claimed' in one) && id !== shard.id
     plan[isCheck ? 'checks' : 'parts'].set(id, { ...part, keys: lockedKeysOf(own.mutations, own.conditions) })
   }

@@ -20,6 +20,8 @@ import { type Message, type Plan, serviceName } from './protocol.ts'
 const runningPartsMax = 1024
 /** A transaction costs its coordinator about as much as this many parts, however few it has. */
 const partsMin = 3
+/** This many mutations or conditions cost about as much as a further part. */
+const itemsPerPart = 8
 
 const admissions = new WeakMap<Router, Admission>()
 /** Tickets are only compared, so their randomness changes no simulation. */
@@ -49,6 +51,10 @@ export function ticketFor(router: Router, job: Job | undefined): string | undefi
     }
   })
   return ticket
+}
+
+function weightOf({ parts, checks, itemCount = 0 }: Plan<unknown, unknown, unknown>): number {
+  return Math.max(parts.size + (checks?.size ?? 0) + Math.floor(itemCount / itemsPerPart), partsMin)
 }
 
 /** What the admission knows of one transaction. */
@@ -90,16 +96,17 @@ export class Admission {
   /** Runs a transaction once it has a place. Fails with `routing.overloaded` or `routing.not_leader` if it gets none. */
   async run<Result>(
     shard: Shard,
-    { parts, checks, timeoutMs = Number.POSITIVE_INFINITY, ticket, onWithdrawn }: Plan<unknown, unknown, unknown>,
+    plan: Plan<unknown, unknown, unknown>,
     run: (place: Place) => Promise<Result>,
   ): Promise<Result> {
+    const { timeoutMs = Number.POSITIVE_INFINITY, ticket, onWithdrawn } = plan
     const place = new Place(shard)
     if (ticket !== undefined) this.#byTicket.set(ticket, (this.#byTicket.get(ticket) ?? new Set()).add(place))
     let entry: Eventually<IntakeEntry> | undefined
     try {
       entry = this.#intake.enter({
         job: place,
-        weight: Math.max(parts.size + (checks?.size ?? 0), partsMin),
+        weight: weightOf(plan),
         timeoutMs: () => timeoutMs,
         onClose: (end) => (place.onWithdrawn = onWithdrawn ?? end),
       })

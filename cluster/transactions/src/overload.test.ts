@@ -24,12 +24,13 @@ interface Request {
   readonly shards: readonly number[]
   readonly timeoutMs: number
   readonly ticket: string | undefined
+  readonly itemCount: number
 }
 
 function writer(shard: Shard) {
   const apply = (key: string, records = []) =>
     void shard.store.owner.write([putChange(0, Buffer.from(key), Buffer.from('x')), ...records])
-  const call = ({ key, shards, timeoutMs, ticket }: Request) =>
+  const call = ({ key, shards, timeoutMs, ticket, itemCount }: Request) =>
     coordinate(shard, {
       service: 'writer',
       parts: new Map(
@@ -38,6 +39,7 @@ function writer(shard: Shard) {
       acknowledgement: 'quorum',
       timeoutMs,
       ticket,
+      itemCount,
       decide: (_, records) => ({ isCommitted: true, value: apply(key, records as never) }),
     })
   return { vote: () => ({ canCommit: true, value: 0 }), apply, call }
@@ -68,12 +70,12 @@ async function startWorker(t: TestContext) {
     host.attach(id, store)
   }
   /** Resolves to `committed` or the code of the error. */
-  const write = (shards: number[], timeoutMs: number, job?: Job): Promise<string> =>
+  const write = (shards: number[], timeoutMs: number, job?: Job, itemCount = 2): Promise<string> =>
     router
       .call(
         shards[0],
         'writer',
-        { key: `${++lastId}`, shards, timeoutMs, ticket: ticketFor(router, job) },
+        { key: `${++lastId}`, shards, timeoutMs, ticket: ticketFor(router, job), itemCount },
         { timeoutMs, job },
       )
       .then(
@@ -126,6 +128,20 @@ for (const obstacle of ['a lock on another shard', 'a shard that is down']) {
     assert.equal(await Promise.race([...stuck, 'still waiting']), 'still waiting')
   })
 }
+
+test('a worker runs only a few large transactions at a time', async (t) => {
+  const { write, until, applied } = await startWorker(t)
+  for (const [itemCount, expected] of [
+    [2, 10],
+    [4000, 3],
+  ]) {
+    const before = applied()
+    const writes = Array.from({ length: 10 }, () => write([0, 3], 4000, undefined, itemCount))
+    const together = await until(writes[0].then(() => applied() - before))
+    assert.deepEqual(await until(Promise.all(writes)), Array(10).fill('committed'))
+    assert.equal(together, expected)
+  }
+})
 
 test('a shard that hands over its role sends its waiting transactions to the next leader', async (t) => {
   const { host, write, until, applied } = await startWorker(t)

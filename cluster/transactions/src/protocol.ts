@@ -65,6 +65,8 @@ export interface Plan<Work, VoteValue, Value> {
    * way: of two such transactions, at least one meets the other. A check that meets a lock becomes a part.
    */
   readonly checks?: ReadonlyMap<number, Part<Work>>
+  /** The mutations and conditions of all parts and checks together, if the service counts them. */
+  readonly itemCount?: number
   readonly acknowledgement: Acknowledgement
   /** How long the caller waits. A transaction that has to queue for most of that time is refused. Default: no limit. */
   readonly timeoutMs?: number | undefined
