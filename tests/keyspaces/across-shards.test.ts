@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
-import { openShards, serve } from '@orbitkv/http/suite'
+import { collect, openShards, serve } from '@orbitkv/http/suite'
 import type { Call } from '@orbitkv/routing'
-import { connect, structured, tuple } from 'orbitkv/client'
+import { connect, structured, tuple, utf8 } from 'orbitkv/client'
 import { interceptRequests } from './places.ts'
 
 interface User {
@@ -35,6 +35,8 @@ async function start(t: TestContext, count: number) {
   const countOf = (kind: string): number => seen.kinds.splice(0).filter((one) => one === kind).length
   return { ...shards, db, users, seen, countOf }
 }
+
+const keysOf = (entries: readonly { key: unknown }[]): unknown[] => entries.map(({ key }) => key)
 
 /** More callers would resume in two halves. */
 const numbers = Array.from({ length: 12 }, (_, at) => at)
@@ -133,6 +135,24 @@ test('a page over several shards fetches only the values that it returns', async
     entries.map(({ value }) => value.email),
     ['1000', '1002', '1003'],
   )
+})
+
+test('a long range asks each shard for its share, and has every record however they are spread', async (t) => {
+  const { db, seen } = await start(t, 16)
+  const recordCount = 3000
+  for (const tenantSize of [1, 150, 1500]) {
+    const notes = db.keyspace(`notes-${tenantSize}`, { key: tuple<[number, number]>(), value: utf8, partitioned: true })
+    const keys = Array.from({ length: recordCount }, (_, at): [number, number] => [Math.floor(at / tenantSize), at])
+    await Promise.all(keys.map((key) => notes.put(key, 'x')))
+    for (const reverse of [false, true]) {
+      const expected = reverse ? keys.toReversed() : keys
+      const { entries } = await notes.page({ limit: 999, reverse })
+      assert.deepEqual(keysOf(entries), expected.slice(0, 999))
+      seen.valueBytes = 0
+      assert.deepEqual(keysOf(await collect(notes.range({ reverse }))), expected)
+      if (tenantSize === 1) assert.ok(seen.valueBytes < 2 * recordCount, `${seen.valueBytes} values were read`)
+    }
+  }
 })
 
 test('the reads of one turn share a request to a standalone server, whatever their shards', async (t) => {

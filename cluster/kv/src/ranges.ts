@@ -93,6 +93,34 @@ export function withinReply(page: Page): Page {
     : { entries: page.entries.slice(0, last + 1), hasMore: true }
 }
 
+/** What a shard is asked for beyond its share of a page, so that keys which are spread evenly need no second request. */
+const spareEntries = 32
+const spareFactor = 1.25
+const growthFactor = 4
+
+/**
+ * Reads a page from shards that are each asked only for their share of it. A shard whose reply ends the page early is asked
+ * for more. It then starts again, so that all its entries are of one state.
+ */
+export async function readInShares<Source>(
+  sources: readonly Source[],
+  scan: Scan,
+  read: (source: Source, limit: number) => Promise<Page>,
+): Promise<Page> {
+  const share = Math.min(scan.limit, Math.ceil((spareFactor * scan.limit) / sources.length) + spareEntries)
+  const limits = sources.map(() => share)
+  const pages = await Promise.all(sources.map((source) => read(source, share)))
+  for (;;) {
+    const page = mergePages(pages, scan)
+    if (!page.hasMore || page.entries.length === scan.limit) return page
+    const last = page.entries.at(-1)
+    const short = pages.findIndex(({ entries, hasMore }, at) => hasMore && entries[limits[at] - 1] === last)
+    if (short < 0) return page
+    limits[short] = Math.min(scan.limit, growthFactor * limits[short])
+    pages[short] = await read(sources[short], limits[short])
+  }
+}
+
 export function mergePages(pages: readonly Page[], { reverse, limit, fixed }: Scan): Page {
   if (pages.length === 1 && !fixed) return pages[0]
   if (limit === 0) {

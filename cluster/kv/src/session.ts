@@ -34,7 +34,16 @@ import {
   type WriteResult,
 } from './messages.ts'
 import { formatPosition, formatSession, type Position, parsePosition, partsWith, revisionOfShard } from './position.ts'
-import { mergePages, slotOfKey, slotOfRange, slotOfRead, type Target, targetsOf, withinReply } from './ranges.ts'
+import {
+  mergePages,
+  readInShares,
+  slotOfKey,
+  slotOfRange,
+  slotOfRead,
+  type Target,
+  targetsOf,
+  withinReply,
+} from './ranges.ts'
 import { firstKeyOf, isGrouped, positionsByAncestor } from './requests.ts'
 import { partSize } from './slices.ts'
 import { type Revisions, takeSnapshot } from './snapshot.ts'
@@ -213,10 +222,11 @@ export class KvSession {
   }
 
   async scan(scan: Scan): Promise<Page> {
-    const read = (to: TimedTarget) => this.#read<Page>(to, { kind: 'scan', scan, at: this.#snapshotOf(to) })
+    const read = async (to: TimedTarget, limit: number) =>
+      this.#read<Page>(to, { kind: 'scan', scan: { ...scan, limit }, at: this.#snapshotOf(to) })
     const slot = slotOfRead(scan)
     const narrow = slot === undefined && this.#isWide(scan) ? (await this.#scanKeysFirst([scan]))[0] : undefined
-    return narrow ?? mergePages(await this.#onShards(slot, read), scan)
+    return narrow ?? this.#withTargets(slot, (targets) => readInShares(targets, scan, read))
   }
 
   /** Whether the shards would send so many values that the page does not return that a second round costs less. */
@@ -440,9 +450,13 @@ export class KvSession {
 
   /** Calls the shard that owns `slot`, or all shards if `slot` is undefined. The call must be idempotent. */
   #onShards<Value>(slot: number | undefined, call: (target: TimedTarget) => Promise<Value>): Promise<Value[]> {
+    return this.#withTargets(slot, (targets) => Promise.all(targets.map(async (target) => call(target))))
+  }
+
+  #withTargets<Value>(slot: number | undefined, run: (targets: TimedTarget[]) => Promise<Value>): Promise<Value> {
     return this.#onceUp(slot === undefined ? undefined : [slot], () =>
       this.#router.withSlotMap(
-        (map, timeoutMs) => Promise.all(targetsOf(map, slot).map(async (target) => call({ ...target, timeoutMs }))),
+        (map, timeoutMs) => run(targetsOf(map, slot).map((target) => ({ ...target, timeoutMs }))),
         this.#options.timeoutMs,
       ),
     )
