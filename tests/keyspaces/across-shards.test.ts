@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { collect, openShards, serve } from '@orbitkv/http/suite'
-import type { Call } from '@orbitkv/routing'
+import { type Call, Intake } from '@orbitkv/routing'
 import { connect, structured, tuple, utf8 } from 'orbitkv/client'
 import { interceptRequests } from './places.ts'
 
@@ -55,6 +55,20 @@ test('the writes of one turn share a commit, and take effect once although their
   assert.deepEqual(new Set(await sums.getMany(numbers.flatMap((at) => [`{a}${at}`, `{b}${at}`]))), new Set([1]))
   await Promise.all(numbers.map((at) => users.put(`{a}${at}`, { email: `${at}` }, { ifAbsent: true })))
   assert.equal(countOf('check'), 1)
+})
+
+test('writes that share a request take more places than one write, where it arrives and at its coordinator', async (t) => {
+  const { db } = await start(t, 2)
+  const { mock } = t.mock.method(Intake.prototype, 'enter')
+  const write = (_: unknown, at: number) => db.batch().put(`{a}${at}`, 'value').put(`{b}${at}`, 'value').commit()
+  async function placesOf(length: number): Promise<number[]> {
+    await Promise.all(Array.from({ length }, write))
+    return mock.calls.slice(-2).map(({ arguments: [{ weight = 1 }] }) => weight)
+  }
+  await placesOf(1)
+  assert.deepEqual(await placesOf(1), [1, 3])
+  const [ofRequest, ofCommit] = await placesOf(60)
+  assert.ok(ofRequest >= 4 && ofCommit >= 16, `${ofRequest} and ${ofCommit} places`)
 })
 
 test('a write that is refused leaves the others of its turn alone', async (t) => {

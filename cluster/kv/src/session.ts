@@ -222,11 +222,19 @@ export class KvSession {
   }
 
   async scan(scan: Scan): Promise<Page> {
-    const read = async (to: TimedTarget, limit: number) =>
-      this.#read<Page>(to, { kind: 'scan', scan: { ...scan, limit }, at: this.#snapshotOf(to) })
     const slot = slotOfRead(scan)
     const narrow = slot === undefined && this.#isWide(scan) ? (await this.#scanKeysFirst([scan]))[0] : undefined
-    return narrow ?? this.#withTargets(slot, (targets) => readInShares(targets, scan, read))
+    return narrow ?? this.#withTargets(slot, (targets) => this.#scanShards(targets, scan))
+  }
+
+  /** A shard that is read again gets only the time that is left. */
+  #scanShards(targets: readonly TimedTarget[], scan: Scan): Promise<Page> {
+    const { clock } = this.#router
+    const endMs = clock.monotonic() + targets[0].timeoutMs!
+    return readInShares(targets, scan, async (to, limit) => {
+      const timeoutMs = Math.max(1, Math.ceil(endMs - clock.monotonic()))
+      return this.#read({ ...to, timeoutMs }, { kind: 'scan', scan: { ...scan, limit }, at: this.#snapshotOf(to) })
+    })
   }
 
   /** Whether the shards would send so many values that the page does not return that a second round costs less. */

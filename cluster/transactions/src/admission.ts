@@ -22,6 +22,8 @@ const runningPartsMax = 1024
 const partsMin = 3
 /** This many mutations or conditions cost about as much as a further part. */
 const itemsPerPart = 8
+/** Even the largest transaction leaves places for others, which can run while it waits for a sync. */
+const itemPartsMax = runningPartsMax / 4
 
 const admissions = new WeakMap<Router, Admission>()
 /** Tickets are only compared, so their randomness changes no simulation. */
@@ -54,7 +56,8 @@ export function ticketFor(router: Router, job: Job | undefined): string | undefi
 }
 
 function weightOf({ parts, checks, itemCount = 0 }: Plan<unknown, unknown, unknown>): number {
-  return Math.max(parts.size + (checks?.size ?? 0) + Math.floor(itemCount / itemsPerPart), partsMin)
+  const ofItems = Math.min(Math.floor(itemCount / itemsPerPart), itemPartsMax)
+  return Math.max(parts.size + (checks?.size ?? 0) + ofItems, partsMin)
 }
 
 /** What the admission knows of one transaction. */

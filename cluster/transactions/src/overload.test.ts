@@ -133,7 +133,8 @@ test('a worker runs only a few large transactions at a time', async (t) => {
   const { write, until, applied } = await startWorker(t)
   for (const [itemCount, expected] of [
     [2, 10],
-    [4000, 3],
+    [4000, 4],
+    [1_000_000, 4],
   ]) {
     const before = applied()
     const writes = Array.from({ length: 10 }, () => write([0, 3], 4000, undefined, itemCount))

@@ -30,6 +30,8 @@ export interface Incoming {
   readonly login: Pick<Login, 'caller'>
   /** Whether its events travel in another request's stream, which counts their bytes. */
   readonly isCarried?: boolean
+  /** The size of the body, for a request that has no `content-length`. */
+  readonly bodyBytes?: number
   readBody(): Buffer | Promise<Buffer>
   /** For a stream, or a request that waits: registers what to call once the client is gone. */
   onClose(end: () => void): void
@@ -191,6 +193,8 @@ export class Dispatcher {
       connection,
       timeoutMs: () => request.entry?.leftMs ?? timeoutOf(target, incoming.url),
       job: request.job,
+      weight:
+        target.route.placesOf?.(Number(incoming.bodyBytes ?? incoming.headers['content-length'] ?? Infinity)) || 1,
       onClose: (end) => incoming.onClose(end),
     })
     const runIn = (own: Intake): Eventually<Outgoing> =>

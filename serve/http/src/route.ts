@@ -77,6 +77,8 @@ export interface Route<Query = unknown, Body = unknown, Json = unknown> {
   readonly responses?: Readonly<Record<number, object>>
   /** Where its requests wait while the worker is overloaded. Its query must have a `timeout`. */
   readonly intake?: Intake | undefined
+  /** How many places of the intake a request takes. Default: 1. A body of unknown size counts as infinite. */
+  placesOf?(bodyBytes: number): number
   /** Whether a request that waits in the intake holds back all later ones of its connection. Only one route may. */
   readonly keepsOrder?: boolean
   /** Whether the request must wait for memory, as a listing does. A number is the most entries that its reply can have. */

@@ -265,6 +265,7 @@ export class SocketSession {
       url,
       headers,
       login: this.#login,
+      bodyBytes,
       readBody: () => Buffer.from(body.buffer, body.byteOffset, bodyBytes),
       onClose(end) {
         if (exchange.isCancelled) end()

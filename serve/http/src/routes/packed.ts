@@ -51,8 +51,9 @@ import { checkTtl, failureOf, PackedBatch, refusalOf, toMutation, unpack } from 
 const smallReplyBytesMax = 512 * KiB
 /** Writes are cheap, and share their syncs, so more of them run at a time than of other requests. */
 const writePlaces = 512
-/** A request may have 64 writes across shards. More of them would only wait at their coordinators, until their time is over. */
-const spanPlaces = 8
+/** A request may have 64 writes across shards. Its size stands for their number, since it waits before its body is read. */
+const spanBytesPerPlace = 512
+const spanPlacesMax = 16
 const incrementPattern = /^(\w{1,16}) (|-?\d{1,40}n|-?[\d.]{1,32}(?:e[+-]\d{1,3})?)$/
 
 export function packedRoutes(router: Router): Route[] {
@@ -68,7 +69,8 @@ export function packedRoutes(router: Router): Route[] {
     path: packedSpanPath,
     name: 'packedSpan',
     summary: 'Run independent writes that are given in binary, and may each need several shards',
-    intake: new Intake(router.clock, { places: spanPlaces, hasRoom: () => hasRoomForTransactions(router) }),
+    intake: new Intake(router.clock, { hasRoom: () => hasRoomForTransactions(router) }),
+    placesOf: (bodyBytes) => Math.min(Math.ceil(bodyBytes / spanBytesPerPlace), spanPlacesMax),
   })
   return [readRoute(router), writes, spanningWrites]
 }
@@ -137,7 +139,10 @@ function readRoute(router: Router): Route {
   })
 }
 
-function writeRoute(router: Router, own: Pick<Route, 'path' | 'name' | 'summary' | 'intake' | 'keepsOrder'>): Route {
+function writeRoute(
+  router: Router,
+  own: Pick<Route, 'path' | 'name' | 'summary' | 'intake' | 'placesOf' | 'keepsOrder'>,
+): Route {
   const maySpan = own.path === packedSpanPath
   return route({
     ...own,
