@@ -34,7 +34,7 @@ const newKey = (): string => `${process.pid}:${count++}`
 const newKeys = (): string[] => Array.from({ length: 20 }, newKey)
 
 function usersOf(db: Client) {
-  const byEmail = { by: ({ email }: { email: string }) => email, unique: true } as const
+  const byEmail = { fields: ['email'], unique: true } as const
   return db.keyspace('users', { key: utf8, value: jsonOf<{ email: string }>(), indexes: { byEmail } })
 }
 
