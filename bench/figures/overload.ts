@@ -35,12 +35,25 @@ export function overloadTable({ overload }: CellsByRun): Table {
     return [
       title,
       ...crowds.map((crowd) => overload.value(`${part} | * | ${crowd} | acknowledged a second`)),
+      overload.value(`${part} | * | ${crowdsOf(part)[1]} | failed`),
       overload.value(`${part} | slowest get of another process`, 'ms'),
     ]
   })
   const [puts, mset] = [mostCallers.puts, mostCallers.mset].map((count) => format(count, ''))
   return {
     caption: `Acknowledged calls a second, by the number of callers. The most are 30,000, but ${puts} for puts and ${mset} for MSET.`,
-    rows: [['Work', '256', '2,048', '8,192', 'The most', '256 again', 'Slowest unrelated get'], ...rows],
+    rows: [
+      [
+        'Work',
+        '256',
+        '2,048',
+        '8,192',
+        'The most',
+        '256 again',
+        'Calls that failed with the most',
+        'Slowest unrelated get',
+      ],
+      ...rows,
+    ],
   }
 }
