@@ -74,8 +74,9 @@ for (const backend of isWholeMatrix ? tableBackends : (['lsm_tree'] as const)) {
           return store
         },
         takeRest() {
-          assert.throws(() => appendFileSync(other, Buffer.alloc(diskBytes)), { code: 'ENOSPC' })
-          assert.equal(statfsSync(root).bavail, 0)
+          // The store's own thread may delete a file meanwhile.
+          do assert.throws(() => appendFileSync(other, Buffer.alloc(diskBytes)), { code: 'ENOSPC' })
+          while (statfsSync(root).bavail > 0)
           return () => rmSync(other)
         },
       })
