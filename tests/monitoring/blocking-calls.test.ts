@@ -96,6 +96,7 @@ for (const [backend, syncMode, directCommits, upkeep] of [
       )
     })
     assert.ok(trace.calls(/O_CREAT.*\.log/).length >= 5, 'segments were started')
+    assert.deepEqual(trace.calls(/write.*\/LOG>/), [], 'any thread that logs may have to flush the LOG of RocksDB')
     trace.assertLoopIsFree(server.pid, server.run.output)
   })
 }

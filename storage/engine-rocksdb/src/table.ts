@@ -115,6 +115,8 @@ class RocksdbTable implements Table {
       // RocksDB keeps five of its own log files, outside the table's size.
       maxLogFileSize: 1 * MiB,
       enableStats: config.rocksdbStatistics,
+      // Only errors. A write logs each new memtable, and would then flush the file LOG on the event loop.
+      infoLogLevel: 3,
       noBlockCache: config.rocksdbBlockCacheBytes === 0,
     }
     this.#db = openDatabase(binding, context.directory, options)
