@@ -69,11 +69,15 @@ test('the output of fleets gives a column for each size and a chart, and a run t
   }
   const formed = { step: 'form', seconds: 2 }
   const { files } = render({
+    'fleet-24': { ...record(24, formed, { call: 'get', msEach: 2 })['fleet-24']!, commit: 'other' },
     ...record(100, formed, { call: 'get', msEach: 4 }, { call: 'put', failed: 'a timeout' }),
     ...record(3, formed, { call: 'get', msEach: 1 }, { call: 'put', msEach: 3 }),
   })
-  assert.ok(files.get('docs/scale.md')!.includes('| get | 1 ms | 4 ms |\n| put | 3 ms | **fails** |'))
+  assert.ok(
+    files.get('docs/scale.md')!.includes('| get | 1 ms | 2 ms | 4 ms |\n| put | 3 ms | not measured | **fails** |'),
+  )
   assert.match(files.get('docs/charts/fleet.svg')!, />100 nodes<.*>0\.25x</s)
+  assert.doesNotMatch(files.get('docs/charts/fleet.svg')!, />24 nodes</)
   assert.throws(() => record(3), /step form .* did not succeed/)
   assert.throws(() => record(3, formed, { step: 'form', failed: 'unhealthy' }), /step form .* did not succeed/)
   assert.throws(() => fleetResult('', { commit: '', date: '', machine: '' }), /not the output/)

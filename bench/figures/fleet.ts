@@ -82,11 +82,11 @@ export function fleetBlock(results: Results, markdownOf: (table: Table) => strin
   ].join('\n\n')
 }
 
-/** Compares each larger cluster with the smallest. */
+/** Compares each larger cluster with the smallest. One of another commit would show the change of code or machine too. */
 export function fleetChart(results: Results): string | undefined {
-  const fleets = fleetsOf(results)
-  const [smallest, ...larger] = fleets
-  const comparisons = callsOf(fleets).flatMap((name) =>
+  const [smallest, ...others] = fleetsOf(results)
+  const larger = others.filter(({ commit }) => commit === smallest.commit)
+  const comparisons = callsOf(larger).flatMap((name) =>
     larger.flatMap(({ nodes, values }) => {
       const median = smallest.values[`${name} | msEach`] / values[`${name} | msEach`]
       const ratio = { median, min: median, max: median }
@@ -97,7 +97,7 @@ export function fleetChart(results: Results): string | undefined {
   return drawChart(`The speed of a call, relative to ${smallest.nodes} nodes`, {
     comparisons,
     note: 'To the left of 1x, the larger cluster is slower. All nodes share the cores of one machine.',
-    command: `npm run test:fleet, at ${[...new Set(fleets.map(({ commit }) => commit))].join(', ')}`,
+    command: `npm run test:fleet, at ${smallest.commit}`,
     machine: { cpu: smallest.machine },
   })
 }
