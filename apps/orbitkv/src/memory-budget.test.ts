@@ -2,13 +2,13 @@
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { test } from 'node:test'
+import { beforeEach, test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
 import { Worker } from 'node:worker_threads'
 import { GiB, KiB, MiB } from '@orbitkv/base'
 import { largeBufferPlacement } from '@orbitkv/bytes'
 import { indexBudgetBytes } from '@orbitkv/engine-log'
-import { IndexTotal, MemoryShare, memoryLeftBytes } from '@orbitkv/runtime'
+import { comfortBytes, IndexTotal, MemoryShare, memoryLeftBytes } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { openConfig } from './config.ts'
 import { type OpenOptions, open, type Store } from './index.ts'
@@ -17,6 +17,9 @@ import { smallSegments } from './store-suite.ts'
 
 const value = new Uint8Array(1 * KiB)
 const detail = (store: Store, name: string) => Number(store.stats().details[name])
+
+// The size of a container that one test has mocked would otherwise be remembered for a second.
+beforeEach(() => void comfortBytes(0))
 
 function openSmall(options: OpenOptions, clock = new SimulatedClock()): Promise<Store> {
   return open('/db', { ...smallSegments, durability: 'none', disk: new SimulatedDisk(), clock, ...options })
