@@ -70,31 +70,29 @@ export function threeNodes(t: TestContext): Deployment {
     for (let index = 0; index < 3; index++) await created.addNode({ env: { ORBIT_ETCD_PORT: `${await freePort()}` } })
     return created
   }
-  const open = async (nodes = cluster.nodes) => {
+  const open = (nodes = cluster.nodes) => {
     const all = nodes.map(({ ports, url, env }) => ({
       redis: ports.redis,
       http: url,
       etcd: `http://127.0.0.1:${env.ORBIT_ETCD_PORT}`,
     }))
     endpoints.splice(0, endpoints.length, ...all)
-    // A node that has started before the shard of the users had a leader refuses all but its declared ones until its next poll.
-    for (const { http } of all) await eventually(async () => (await fetch(`${http}/v1/kv/key`)).status !== 503)
   }
   const startAll = (of: TestCluster) => Promise.all(of.nodes.map((node) => node.start()))
   const serve = async () => {
     await startAll(cluster)
     await cluster.untilHealthy()
-    await open()
+    open()
   }
   const events = {
     async failover(meanwhile: () => Promise<void>) {
       const leader = await cluster.leaderOf(0)
       await leader.kill()
-      await open(cluster.nodes.filter((node) => node !== leader))
+      open(cluster.nodes.filter((node) => node !== leader))
       await meanwhile()
       await leader.start()
       await cluster.untilHealthy()
-      await open()
+      open()
     },
     async restore() {
       const from = backups()
@@ -124,7 +122,7 @@ export function threeNodes(t: TestContext): Deployment {
       cluster = standby
       const { stdout } = await eventually(() => orbitOk(['region', 'promote'], { env: standby.nodes[0].env }))
       await cluster.untilHealthy()
-      await open()
+      open()
       return /may have been lost/.test(stdout) && !/saw no loss/.test(stdout) ? 'may lose writes' : 'loses nothing'
     },
   }

@@ -30,6 +30,8 @@ export interface NodeCondition {
   readonly replicas: ReadonlyMap<number, ReplicaCondition>
   /** Whether the node has a backup target. */
   readonly hasBackups?: boolean
+  /** Whether it still has to read the stored users, and so tells them to try again. */
+  readonly lacksUsers?: boolean | undefined
   /** Its `cluster.replicas`. */
   readonly replicasWanted?: number | undefined
 }
@@ -67,6 +69,7 @@ export function mergeConditions(workers: readonly NodeCondition[]): NodeConditio
     replicas: new Map(workers.flatMap(({ replicas }) => [...replicas])),
     replicasWanted: workers[0]?.replicasWanted,
     hasBackups: workers.some(({ hasBackups }) => hasBackups),
+    lacksUsers: workers.some(({ lacksUsers }) => lacksUsers),
   }
 }
 

@@ -431,6 +431,7 @@ export class ClusterNode implements Locator {
       warnings: [...quota, this.#options.warnings?.() ?? []].flat(),
       replicas,
       hasBackups: this.#options.backups !== undefined,
+      lacksUsers: this.#options.lacksUsers?.(),
       replicasWanted: this.#options.replicasWanted,
     }
   }

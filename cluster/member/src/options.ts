@@ -84,6 +84,8 @@ export interface NodeOptions extends ClientOptions {
   readonly standbyProblem?: ((shard: number) => string | undefined) | undefined
   /** What the status reports of the node without changing the cluster's health. */
   readonly warnings?: (() => readonly string[]) | undefined
+  /** Whether this worker still has to read the stored users. */
+  readonly lacksUsers?: (() => boolean) | undefined
   /** Default: unlimited. */
   readonly resources?: Resources | undefined
   readonly serviceShards: readonly number[]

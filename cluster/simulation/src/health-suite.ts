@@ -9,6 +9,7 @@ import {
   requestTransfer,
   shardLoads,
   shardsOn,
+  summarize,
 } from '@orbitkv/cluster'
 import { diskErrors } from '@orbitkv/runtime'
 import type { SimulatedCluster } from './cluster.ts'
@@ -59,6 +60,14 @@ scenario(
     assert.equal((await clusterStatus(admin)).health, 'healthy')
   },
 )
+
+scenario('a cluster is not healthy while a node has not read the stored users', async (cluster, _, a) => {
+  const { shards } = await cluster.untilHealthy()
+  const summaryWith = (lacksUsers: boolean) =>
+    summarize(cluster.admin, shards, new Map([[a.name, { ...a.running!.node.condition(), lacksUsers }]]))
+  assert.deepEqual([summaryWith(false).health, summaryWith(true).health], ['healthy', 'degraded'])
+  assert.match(summaryWith(true).shards[0].problem!, new RegExp(`^${a.name} has not read the stored users`))
+})
 
 scenario('when every disk hangs, all nodes say so, and none gives way or is replaced', async (cluster, leader) => {
   await cluster.clock.sleep(2000)

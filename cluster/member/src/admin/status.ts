@@ -153,7 +153,7 @@ export function summarize(
         return { ...shard, health: 'unavailable', problem }
       }
     }
-    if (!own?.timeAheadMs) return shard
+    if (!own?.timeAheadMs) return isDown ? shard : withUsers(client, shard, conditions)
     const problem = `its time is ${Math.round(own.timeAheadMs / 1000)} s ahead; run orbit cluster reset-time ${shard.id}`
     const isUrgent = own.timeAheadMs > timeAheadMsMax
     return { ...shard, health: worst([shard.health, isUrgent ? 'degraded' : 'healthy']), problem }
@@ -165,6 +165,19 @@ export function summarize(
     ...shards.map((shard) => shard.health),
   ])
   return { health, unservedSlots, ...withBackups(client, shards, conditions) }
+}
+
+/** A node reads the stored users from the shard of slot 0. A standby may have to wait for its primary, and must still restart. */
+function withUsers(
+  { config }: ClusterClient,
+  shard: ShardStatus,
+  conditions: ReadonlyMap<string, NodeCondition>,
+): ShardStatus {
+  if (shard.id !== config.slots.ranges[0].shard || isStandby(config)) return shard
+  const [node] = [...conditions].find(([, { lacksUsers }]) => lacksUsers) ?? []
+  if (node === undefined) return shard
+  const problem = `${node} has not read the stored users from it yet, and tells them to try again`
+  return { problem, ...shard, health: worst([shard.health, 'degraded']) }
 }
 
 /** Backups do not change the health, because a rolling restart that repairs their settings waits for a healthy cluster. */

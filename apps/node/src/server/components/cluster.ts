@@ -113,6 +113,7 @@ async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<N
     ...connections,
     restartProblem: worker.shared(restartTest),
     warnings: () => worker.shared(nodeWarnings).texts,
+    lacksUsers: () => worker.shared(accessRegistry).users.isIncomplete,
     standbyProblem: (shard) => worker.shared(clusterHandle).region?.standbyProblem(shard),
     replicasWanted: config.get('cluster.replicas'),
     nodeId: config.get('node.id') || hostname(),
