@@ -10,7 +10,6 @@ import { connectWith } from '@orbitkv/client/connect'
 import { requestSplit } from '@orbitkv/cluster'
 import { tuple } from '@orbitkv/codecs'
 import { kvService } from '@orbitkv/kv'
-import { clusterVersions } from '@orbitkv/routing'
 import { SimulatedCluster } from '@orbitkv/simulation'
 import { transactionService } from '@orbitkv/transactions'
 import { platformOf } from '../cluster/simulated-client.ts'
@@ -119,15 +118,3 @@ for (const seed of seedsFor('indexes of fields', { kept: [], fresh: 3 })) {
     })
   })
 }
-
-test("a cluster at the last release's version refuses an index of fields", async () => {
-  const cluster = new SimulatedCluster({ seed: 1, services: [kvService()], nodes: 0 })
-  Object.assign(cluster.initial, { size: 3 })
-  for (const _ of [0, 1, 2]) cluster.addMachine({ clusterVersionMax: clusterVersions.fieldIndexes - 1 })
-  await cluster.run(async () => {
-    await cluster.untilHealthy()
-    const db = await connectWith(platformOf(cluster))('http://127.0.0.1', { transport: 'http' })
-    await assert.rejects(db.keyspace<User>('users', { indexes }).index('byEmail').ready(), { code: 'kv.needs_upgrade' })
-    await db.close()
-  })
-})

@@ -6,7 +6,7 @@ import { join, resolve } from 'node:path'
 import { cacheFolder } from '../../tools/cache.mjs'
 import { root } from '../support/files.ts'
 
-export const lastRelease = '9d09244f'
+export const lastRelease = '0f485627'
 
 /** Takes the path of a checkout, or a commit of this repository, which it builds once in the user's cache directory. */
 export function checkoutOf(name: string): string {

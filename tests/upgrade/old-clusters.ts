@@ -26,6 +26,7 @@ const releases = [
   { name: '0.8.0', commit: 'c77eeec1', version: 6, hasRuns: true },
   { name: '0.9.0', commit: '6f0ed8a7', version: 7, hasRuns: true },
   { name: '0.10.0', commit: '9d09244f', version: 8, hasRuns: true },
+  { name: '0.11.0', commit: '0f485627', version: 9, hasRuns: true },
 ]
 
 /** Each step adds its name to a file, so that a repetition shows even if the actor's state forgets it. */
@@ -127,19 +128,19 @@ for (const { name, commit, version, hasRuns } of releases) {
   })
 }
 
-test('a node refuses to start beside nodes of 0.9.0, and those refuse the cluster once it has been opened', async (context) => {
-  const { cluster, installations, workload, connect } = await clusterOf(context, '6f0ed8a7')
+test('a node refuses to start beside nodes of 0.10.0, and those refuse the cluster once it has been opened', async (context) => {
+  const { cluster, installations, workload, connect } = await clusterOf(context, '9d09244f')
   const [first, second, third] = cluster.nodes
   await Promise.all(cluster.nodes.map((node) => node.start()))
-  const old = await connect(checkoutOf('6f0ed8a7'))
+  const old = await connect(checkoutOf('9d09244f'))
   await workload.round(old)
 
   await first.kill('SIGTERM')
   installations[0].install(root)
-  await assert.rejects(first.start(), /"error".*cluster\.older_node_running.*node n2 runs a release before 0\.10\.0/)
-  installations[0].install(checkoutOf('6f0ed8a7'))
+  await assert.rejects(first.start(), /"error".*cluster\.older_node_running.*node n2 runs a release before 0\.11\.0/)
+  installations[0].install(checkoutOf('9d09244f'))
   await first.start()
-  assert.equal((await cluster.untilHealthy()).version, 7)
+  assert.equal((await cluster.untilHealthy()).version, 8)
   await workload.round(old)
 
   await Promise.all(cluster.nodes.map((node) => node.kill('SIGTERM')))

@@ -14,6 +14,7 @@ const releases = {
   '0.8.0': 'c77eeec1',
   '0.9.0': '6f0ed8a7',
   '0.10.0': '9d09244f',
+  '0.11.0': '0f485627',
 } as const
 const halfBeatsMax = 60
 const run = { type: 'timed', actor: 'a', id: 'run' }

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { clusterVersions } from '@orbitkv/routing'
 import { TestCluster, type TestNode } from '../cluster/harness.ts'
 import { RawClient } from '../redis/resp.ts'
 import { root } from '../support/files.ts'
@@ -79,7 +78,7 @@ test('a server whose password only a command has set does not start open', async
   assert.deepEqual(await admitted(port, ['default:any', 'default:word']), ['default:word'])
 })
 
-test("a cluster's users and tokens hold on every node while it upgrades node by node", async (t) => {
+test("a cluster's users and tokens hold on every node after an upgrade with all nodes stopped", async (t) => {
   const cluster = new TestCluster(t, { env: { ORBIT_REDIS_REQUIREPASS: 'old', ORBIT_ACCESS_LOGIN_FAILURES_MAX: '0' } })
   const installations = [0, 1, 2].map(() => installed(t))
   await cluster.start((index) => ({ launcher: installations[index].launcher }))
@@ -104,25 +103,15 @@ test("a cluster's users and tokens hold on every node while it upgrades node by 
       }
     }
   }
-  async function upgrade(node: TestNode): Promise<void> {
-    await node.kill('SIGTERM')
-    installations[cluster.nodes.indexOf(node)].install(root)
-    await node.start()
-    await cluster.untilHealthy()
-  }
-
-  await assert.rejects(upgrade(first), /otherwise than the cluster has them: default;/)
-  for (const { env } of cluster.nodes) env.ORBIT_REDIS_REQUIREPASS = 'new'
-  await upgrade(first)
-  await assertOnly('ada', 'bob', 'cem')
-  assert.match(await asDefault(first, 'ACL', 'DELUSER', 'cem'), /finish the upgrade/)
   await asDefault(third, 'ACL', 'DELUSER', 'cem')
-  await upgrade(second)
-  await assertOnly('ada', 'bob')
-  await upgrade(third)
+  await Promise.all(cluster.nodes.map((node) => node.kill('SIGTERM')))
+  for (const installation of installations) installation.install(root)
+  await assert.rejects(first.start(), /otherwise than the cluster has them: default;/)
+  for (const { env } of cluster.nodes) env.ORBIT_REDIS_REQUIREPASS = 'new'
+  await Promise.all(cluster.nodes.map((node) => node.start()))
+  await cluster.untilHealthy()
   await assertOnly('ada', 'bob')
 
-  await eventually(async () => (await cluster.status()).version >= clusterVersions.storedUsers)
   const { metadata } = await cluster.admin()
   await eventually(() => metadata.refresh().then(() => !metadata.get('shared', 'users')!.text.includes('ada')))
   await eventually(async () => (await asDefault(second, 'ACL', 'DELUSER', 'bob')).includes('"1"'))

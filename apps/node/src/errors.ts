@@ -47,10 +47,6 @@ export const cliErrors = defineErrors('cli', {
     retry: 'no',
     text: 'the configuration would give back what a command took from these users: {users}; make that change in the ACL file or redis.requirepass too, or delete {record} to accept the configuration',
   },
-  users_not_upgraded: {
-    retry: 'later',
-    text: 'users cannot be changed until every node of the cluster has joined and runs this release; finish the upgrade, or edit the ACL file',
-  },
   undeclared_login: {
     retry: 'no',
     text: '{setting} is not a loopback address, but the configuration requires no login; set redis.requirepass or redis.acl_file',

@@ -17,7 +17,7 @@ export {
   vary,
 } from './analysis/variants.ts'
 export { chartToSvg, chartToText } from './charts/index.ts'
-export { sourceDocuments } from './documents/page.ts'
+export { sourceDocuments } from './documents/documents.ts'
 export { graph } from './figures/index.ts'
 export { limits } from './figures/nodes.ts'
 export { readAmount } from './inputs/amounts.ts'

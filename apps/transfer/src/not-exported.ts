@@ -54,7 +54,7 @@ async function overRedis(target: Target): Promise<string[]> {
   }
 }
 
-/** INFO covers only the shards that one node leads, and before 0.10.0 it says nothing about typed keyspaces. */
+/** INFO covers only the shards that one node leads. */
 function typed(facts: Readonly<Record<string, string>>): string[] {
   if (facts.orbitkv_version === undefined) return []
   if (facts.orbitkv_has_typed_keyspaces === '1') return [`the typed keyspaces, ${needsHttp}`]

@@ -40,10 +40,7 @@ function format(slots: SlotMap, revisionByShard: ReadonlyMap<number, number>, ma
   return token
 }
 
-/**
- * In a session token, a zero before a revision asks for an error if that revision is lost. Clients of 0.5.0 and earlier
- * would never recover from that error, and they drop the zero when they merge tokens.
- */
+/** In a session token, a zero before a revision asks for an error if that revision is lost. A client drops it once it has been told. */
 export function formatSession(slots: SlotMap, revisionByShard: ReadonlyMap<number, number>): string {
   return format(slots, revisionByShard, '0')
 }

@@ -2,7 +2,7 @@
 
 import { andThen, type Eventually, hasCode, orRejected } from '@orbitkv/base'
 import type { CallOptions, Router, SlotMap } from '@orbitkv/routing'
-import { CallOrigin, clusterVersions } from '@orbitkv/routing'
+import { CallOrigin } from '@orbitkv/routing'
 import type { StoredKeyspace } from '@orbitkv/store/stored'
 import { ticketFor } from '@orbitkv/transactions'
 import { mergeKeyspaces } from './catalog.ts'
@@ -165,8 +165,7 @@ export class KvSession {
 
   async #snapshotGets(target: TimedTarget, lastSlot: number, gets: readonly Get[]): Promise<SnapshotGets> {
     const request = { kind: 'revision', time: undefined, slot: target.slots[0], lastSlot } as const
-    if (gets.length <= partSize && this.#router.clusterVersion >= clusterVersions.firstGets)
-      return await this.#callLeader(target, { ...request, gets })
+    if (gets.length <= partSize) return await this.#callLeader(target, { ...request, gets })
     const revision = await this.#callLeader<number>(target, request)
     return {
       revision,
@@ -325,7 +324,6 @@ export class KvSession {
 
   /** Versions from revision `at` backwards. */
   history({ key, keyspace }: Keyed, limit: number, at?: number): Promise<Page<Version>> {
-    if (keyspace !== undefined) this.#requireCatalog('the history of a record')
     return this.#onceUp([slotOfKey(key)], () =>
       this.#onShardOf(key, (target) => this.#read(target, { kind: 'history', key, keyspace, limit, at })),
     )
@@ -333,20 +331,13 @@ export class KvSession {
 
   /** Describes the typed keyspaces of all shards, or only the one with this name. */
   async keyspaces(name?: string): Promise<StoredKeyspace[]> {
-    this.#requireCatalog('the list of keyspaces')
     const request = { kind: 'keyspaces', name } as const
     return mergeKeyspaces(await this.#onShards(undefined, (target) => this.#read<StoredKeyspace[]>(target, request)))
   }
 
   /** Names what any shard holds besides database 0 and the typed keyspaces. */
   async otherData(): Promise<string[]> {
-    this.#requireCatalog('the list of keyspaces')
     return (await this.#onShards(undefined, (target) => this.#read<string[]>(target, { kind: 'otherData' }))).flat()
-  }
-
-  #requireCatalog(what: string): void {
-    const [needed, found] = [clusterVersions.keyspaceCatalog, this.#router.clusterVersion]
-    if (found < needed) throw kvErrors.needs_upgrade({ what, needed, found })
   }
 
   /**

@@ -18,7 +18,7 @@ export const clusterErrors = defineErrors('cluster', {
   },
   older_node_running: {
     retry: 'later',
-    text: 'node {node} runs a release before 0.10.0, which cannot serve beside this one; stop all nodes and then start them with this release, or upgrade to 0.10.0 first',
+    text: 'node {node} runs a release before 0.11.0, which cannot serve beside this one; stop all nodes and then start them with this release, or upgrade to 0.11.0 first',
   },
   cannot_seed: {
     retry: 'no',

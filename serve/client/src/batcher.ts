@@ -13,7 +13,7 @@ import { Batch, type BatchOptions, type Caller } from './batch.ts'
 import { checkBytes, checkOptions } from './encoding.ts'
 import { needsRegrouping } from './errors.ts'
 import { hashOf, type KeyTurns, Turn } from './key-turns.ts'
-import { batchWeightMax, spanningVersionMin } from './limits.ts'
+import { batchWeightMax } from './limits.ts'
 import { slotOfKey } from './nodes.ts'
 import type { Transport } from './transport.ts'
 import type { Bytes, ReadOptions, WriteOptions } from './types.ts'
@@ -175,10 +175,8 @@ export class Batcher {
       if (last.isFollower || last.group.options.timeoutMs === options.timeoutMs) return last
     }
     const { nodes } = this.#transport
-    // In a cluster, a shard without a leader must not delay the calls of another. The choice is the same for all writes of a turn,
-    // since a queued merge must directly follow the one before it.
-    const isShared = nodes.isStandalone && (options.kind !== 'write' || nodes.version >= spanningVersionMin)
-    const range = span ?? (slot === undefined ? '' : isShared ? 0 : nodes.rangeOf(slot))
+    // In a cluster, a shard without a leader must not delay the calls of another.
+    const range = span ?? (slot === undefined ? '' : nodes.isStandalone ? 0 : nodes.rangeOf(slot))
     const open = last ? last.followers?.[range + sharedOptionsOf(group)] : batches[range]
     if (!isFirst && open?.hasRoom(weight)) return open
     // A full request of scans leaves at once, so that the server reads it while this client decodes other pages.

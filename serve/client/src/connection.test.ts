@@ -180,16 +180,16 @@ test('an idle client lets its program exit, and a busy one does not', async (t) 
   assert.equal(stdout, '1\n')
 })
 
-test('a server before 0.10.0 gets one clear error, from connect and from the first call of a lazy client', async (t) => {
+test('a server before 0.11.0 gets one clear error, from connect and from the first call of a lazy client', async (t) => {
   const server = createServer(({ url }, response) => {
     const error = { status: 404, code: 'http.no_such_route', message: 'no such route', retry: 'no', details: {} }
     const isKnown = url === '/v1/cluster'
-    response.writeHead(isKnown ? 200 : 404).end(JSON.stringify(isKnown ? { nodes: [], clusterVersion: 7 } : { error }))
+    response.writeHead(isKnown ? 200 : 404).end(JSON.stringify(isKnown ? { nodes: [], clusterVersion: 8 } : { error }))
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
   t.after(() => server.close().closeAllConnections())
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
-  const refusal = { code: 'client.unsupported', message: /release 0\.10\.0 or later/ }
+  const refusal = { code: 'client.unsupported', message: /release 0\.11\.0 or later/ }
   await assert.rejects(clientOf(t, url), refusal)
   const lazy = createClient(url, { transport: 'http' })
   t.after(() => lazy.close())

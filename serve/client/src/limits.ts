@@ -16,10 +16,8 @@ export const receiptMarginMs: number = 10 * second
 /** A transaction's default limit. Its first attempts back off, so that the later ones meet few rivals. */
 export const attemptsDefault = 100
 export const patientAttempts = 10
-/** The cluster version of release 0.10.0. */
-export const clusterVersionMin = 8
-/** From this version of a cluster on, writes across shards, and those of different shards, can share a request. */
-export const spanningVersionMin = 9
+/** The cluster version of release 0.11.0. */
+export const clusterVersionMin = 9
 export const backoffMsMin = 5
 export const backoffMsMax = 500
 export const patientBackoffMsMax = 5000

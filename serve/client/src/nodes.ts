@@ -67,10 +67,6 @@ export class Nodes {
     return this.#cluster !== undiscovered
   }
 
-  get version(): number {
-    return this.#cluster.clusterVersion ?? 0
-  }
-
   get hasShards(): boolean {
     return this.#cluster.slots?.length !== 1
   }

@@ -505,7 +505,7 @@ function checkVersion({ clusterVersion = 1 }: ClusterReply): void {
   if (clusterVersion < clusterVersionMin)
     throw clientErrors.unsupported({
       what: 'this client',
-      needs: 'release 0.10.0 or later on every node of the server',
+      needs: 'release 0.11.0 or later on every node of the server',
     })
 }
 

@@ -459,11 +459,6 @@ export class Log {
     return segment
   }
 
-  /** Whether sealed segments are read from their in-memory images: temporarily, or always if files cannot be mapped. */
-  get readsImages(): boolean {
-    return this.images.areKept || !this.#maps
-  }
-
   /** Whether compaction's outputs have images. */
   get keepsSortedImages(): boolean {
     return !this.#maps || this.#memory.keepsSortedImages

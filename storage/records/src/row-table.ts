@@ -19,7 +19,6 @@ import type { WriteBatch } from './write-batch.ts'
 const isLive = 1
 const isTouched = 2
 const wasLive = 4
-const rowsPerStep = 4096
 
 export class RowTable {
   readonly definition: TableDefinition
@@ -120,37 +119,13 @@ export class RowTable {
 
   /** Lets `fill` apply changes to an empty table, and then builds the secondary indexes from the result. */
   restore(fill: () => void): void {
-    const secondary = this.#suspendIndexes()
-    fill()
-    for (const _ of this.#buildIndexes(secondary));
-  }
-
-  /** Like `restore`, but in short steps. The table must not be used until the last one. */
-  *restoreInSteps(fill: Iterable<void>): Generator<void, void> {
-    const secondary = this.#suspendIndexes()
-    yield* fill
-    yield* this.#buildIndexes(secondary)
-  }
-
-  #suspendIndexes(): readonly Index[] {
     assert(this.size === 0, 'the table is empty')
     const secondary = this.#secondary
     this.#secondary = []
-    return secondary
-  }
-
-  *#buildIndexes(secondary: readonly Index[]): Generator<void, void> {
+    fill()
     this.#secondary = secondary
-    for (const index of secondary) {
-      for (let first = 1; first < this.rows.end; first += rowsPerStep) {
-        if (first > 1) yield
-        this.#addRows(index, first, Math.min(first + rowsPerStep, this.rows.end))
-      }
-    }
-  }
-
-  #addRows(index: Index, first: number, end: number): void {
-    for (let row = first; row < end; row++) if (this.has(row) && index.covers(row)) index.add(row)
+    for (const index of secondary)
+      for (let row = 1; row < this.rows.end; row++) if (this.has(row) && index.covers(row)) index.add(row)
   }
 
   /** Stores the draft. Throws `records.duplicate`, `records.overflow` or `records.table_full`. */

@@ -13,20 +13,7 @@ export interface Step {
   readonly by: string
 }
 
-export const steps: readonly Step[] = [
-  {
-    path: 'examples/actors/web/assistant.ts',
-    changelog: 'If the hook returns nothing on success, end it with `return {}`.',
-    replace: "of another user')",
-    by: "of another user')\n    return {}",
-  },
-  {
-    path: 'examples/actors/web/login.ts',
-    changelog: 'Throw a `PublicError` where a page shows the message',
-    replace: /\{ defineActor \}(.*)new Error\('wrong password'\)/s,
-    by: "{ defineActor, PublicError }$1new PublicError('wrong password')",
-  },
-]
+export const steps: readonly Step[] = []
 
 /** The changelog's section for the next release, on one line. */
 export const newChanges: string = readFileSync(join(root, 'CHANGELOG.md'), 'utf8')

@@ -1,6 +1,5 @@
 /** A command's target behind the client: the process that shares a directory, or a typed keyspace on a server. */
 
-import { hasCode } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import {
   isHiddenKey,
@@ -156,10 +155,7 @@ export class ClientTarget implements Target {
   /** Resolves to the token of a snapshot that the owner retains until the client closes. */
   async #pinnedSnapshot(): Promise<string> {
     const pin = this.client.api.subscribe({ method: 'GET', path: '/v1/pin' }, String)
-    // An owner of 0.6.0 cannot pin. The snapshot then lasts as long as its history, and a later read fails.
-    await Promise.race([pin.ready, pin.next()]).catch((error: unknown) => {
-      if (!hasCode(error, 'http.no_such_route')) throw error
-    })
+    await Promise.race([pin.ready, pin.next()])
     return (await this.client.snapshot()).token
   }
 

@@ -34,8 +34,7 @@ export function storeOptions(config: Configuration): OpenOptions & { backend: Ba
   }
 }
 
-/** `[persistence.s3]` as options. They may go to a program of 0.9.0 that shares its store, and which knows no `addressing`. */
+/** `[persistence.s3]` as options. */
 export function s3Options(config: Configuration): Partial<S3Config> {
-  const { addressing, ...others } = s3Settings(config.get)
-  return (addressing === 'auto' ? others : { ...others, addressing }) as Partial<S3Config>
+  return s3Settings(config.get)
 }

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { kinds, planOf, preset } from '../presets-suite.ts'
 import { agrees, checkClaim } from './claim.ts'
-import { sizingPage, sourceDocuments } from './page.ts'
+import { sourceDocuments } from './documents.ts'
 
 for (const { preset: name, tables } of sourceDocuments)
   for (const { title, claims } of tables)
@@ -77,10 +77,3 @@ for (const [name, figures] of Object.entries(oracles))
       assert.ok(Math.abs(found - wanted) <= 1e-5 * wanted, `${id} is ${found}, the document ${wanted}`)
     }
   })
-
-test('the report has a section and an availability verdict for each preset', () => {
-  const report = sizingPage(new Map(sourceDocuments.map((one) => [one.preset, preset(one.preset)])), kinds)
-  assert.match(report, /^Preset orbit-1pb: .* 35 of 58 claims agree\.$/m)
-  assert.match(report, /^Preset kv-100b-ops: .* 50 of 83 claims agree\.$/m)
-  assert.equal(report.match(/for any one key it \*\*holds\*\* for reads/g)?.length, 2)
-})

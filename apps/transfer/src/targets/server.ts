@@ -29,8 +29,6 @@ interface ServerKind {
   readonly isOrbit: boolean
   /** True on a port whose SCAN covers only the shards of one worker. */
   readonly isWorkerPort: boolean
-  /** The port that cluster clients are given, if the server does not say which shards a port covers, as before 0.10.0. */
-  readonly unclearPort: string | undefined
   /** True if the server is in cluster mode, where one command cannot set keys in different slots. */
   readonly isCluster: boolean
 }
@@ -164,7 +162,6 @@ export class ServerTarget implements Target {
       return {
         isOrbit: led !== undefined,
         isWorkerPort: infoField(info, 'orbitkv_scope') === 'worker' && led !== all,
-        unclearPort: led !== undefined && all === undefined ? infoField(info, 'tcp_port') : undefined,
         isCluster: /^(redis_mode:cluster|cluster_enabled:1)/m.test(info),
       }
     })
@@ -172,10 +169,9 @@ export class ServerTarget implements Target {
   }
 
   async #found(range: ScanRange): Promise<AsyncIterable<readonly Found[]>> {
-    const { isOrbit, isWorkerPort, unclearPort, isCluster } = await this.#kindOfServer()
+    const { isOrbit, isWorkerPort, isCluster } = await this.#kindOfServer()
     let partial = isWorkerPort ? this.#workerPortError() : undefined
     if (!isOrbit && isCluster) partial = await this.#clusterNodeError()
-    if (unclearPort !== undefined && isCluster) partial = await this.#unclearPortError(unclearPort)
     if (partial !== undefined) {
       if (this.onPartial === undefined) throw partial
       this.onPartial(partial.message)
@@ -217,22 +213,9 @@ export class ServerTarget implements Target {
     return cliErrors.server_partial({ url: this.label, what: 'the port of one worker', advice })
   }
 
-  async #hasOtherMasters(): Promise<boolean> {
-    const info: Reply = (await this.#link.ask('CLUSTER', 'INFO')) ?? ''
-    return Number(infoField(this.#link.text(info), 'cluster_size') ?? 1) > 1
-  }
-
-  async #unclearPortError(port: string): Promise<Error | undefined> {
-    // The port of the URL may be forwarded.
-    const reached = / laddr=\S*:(\d+)/.exec(this.#link.text((await this.#link.ask('CLIENT', 'INFO')) ?? ''))?.[1]
-    if ((reached ?? port) !== port || !(await this.#hasOtherMasters())) return undefined
-    const what = 'possibly the port of one worker, which a server before 0.10.0 does not say'
-    const advice = "put the server's redis.port into --url; if this is that port, give an export --on-error skip"
-    return cliErrors.server_partial({ url: this.label, what, advice })
-  }
-
   async #clusterNodeError(): Promise<Error | undefined> {
-    if (!(await this.#hasOtherMasters())) return undefined
+    const info: Reply = (await this.#link.ask('CLUSTER', 'INFO')) ?? ''
+    if (Number(infoField(this.#link.text(info), 'cluster_size') ?? 1) <= 1) return undefined
     const advice = 'use a server that has all of them'
     return cliErrors.server_partial({ url: this.label, what: 'one node of a Redis Cluster', advice })
   }

@@ -10,9 +10,8 @@
 
 import { OrbitError } from '@orbitkv/base'
 import { equalBytes } from '@orbitkv/bytes'
-import { partitionedCodec } from '@orbitkv/codecs'
 import { type Change, gather, Loads } from '@orbitkv/engine'
-import { clusterVersions, toPlainError } from '@orbitkv/routing'
+import { toPlainError } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import {
   type IndexRecord,
@@ -41,7 +40,7 @@ export function changesIndexes({ action }: KeyspaceRequest): boolean {
 }
 
 export function runKeyspaceRequest(
-  { store: { owner }, router }: Shard,
+  { store: { owner } }: Shard,
   request: KeyspaceRequest,
 ): KeyspaceState | Promise<KeyspaceState> {
   const { keyspace } = request
@@ -52,7 +51,6 @@ export function runKeyspaceRequest(
         keyspacesOf(owner).noteValueCodec(create(owner, keyspace), request.valueCodec)
       return describe(owner, keyspace)
     case 'declare':
-      if (router.clusterVersion < clusterVersions.fieldIndexes) checkReleased(request, router.clusterVersion)
       declare(owner, request)
       return describe(owner, keyspace)
     case 'check':
@@ -72,14 +70,6 @@ export function runKeyspaceRequest(
       return {}
     }
   }
-}
-
-/** Refuses the indexes that the nodes of the last release cannot maintain. */
-function checkReleased({ keyspace, indexes }: Action<'declare'>, found: number): void {
-  const isPartitioned = keyspace.keyCodec === partitionedCodec
-  if (!isPartitioned && !indexes.some(({ fields }) => fields)) return
-  const what = isPartitioned ? 'an index of a partitioned keyspace' : 'an index of fields'
-  throw kvErrors.needs_upgrade({ what, needed: clusterVersions.fieldIndexes, found })
 }
 
 function create(owner: ShardOwner, keyspace: NamedKeyspace): ReturnType<ReturnType<typeof keyspacesOf>['open']> {

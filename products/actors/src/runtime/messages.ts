@@ -8,7 +8,6 @@
  */
 
 import { day, OrbitError, second } from '@orbitkv/base'
-import { clusterVersions } from '@orbitkv/routing'
 import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { packValue } from '../api/json.ts'
@@ -206,8 +205,7 @@ async function runMessages(
       const isFirst = !activations.find(address)?.has(guard.identity)
       const result = activations.submit(address, () => guard.job)
       const attempt = typeof result === 'string' ? undefined : activations.find(address)?.attemptOf(guard.identity)
-      const mayStall = attempt !== undefined && shard.router.clusterVersion >= clusterVersions.heldRuns
-      if (mayStall && (await Promise.race([attempt.stalled, result])) === true) {
+      if (attempt !== undefined && (await Promise.race([attempt.stalled, result])) === true) {
         const reply = { done, tried: await overtake(activations, address, request, message, inboxMs) }
         if (!isFirst) return reply
         answer(reply)

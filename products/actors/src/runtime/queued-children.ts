@@ -8,7 +8,6 @@
  * 3. The child begins only if its parent has neither ended nor been cancelled by then, since nobody would compensate for it.
  */
 
-import { clusterVersions } from '@orbitkv/routing'
 import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { randomKey } from '../digest.ts'
@@ -31,9 +30,7 @@ export function watchQueuedChild(attempt: Attempt, result: Promise<unknown>): vo
   const { activation, job } = attempt
   const { environment, address } = activation
   const queueMs = job.origin?.queueMs
-  const mayQueue =
-    isExclusiveJob(activation, job) || environment.shard.router.clusterVersion >= clusterVersions.heldRuns
-  if (queueMs === undefined || (attempt.hasStarted && !attempt.trial) || !mayQueue) return
+  if (queueMs === undefined || (attempt.hasStarted && !attempt.trial)) return
   const delayMs = Math.min(queueMs, limitShare * environment.registry.get(address.type).timeoutMs)
   // The runs that are started after the call get higher numbers.
   const queuedAs = new Batch(environment).nextSequence() - 1

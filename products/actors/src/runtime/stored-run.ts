@@ -8,7 +8,7 @@
  */
 
 import type { OrbitError } from '@orbitkv/base'
-import { clusterVersions, toPlainError } from '@orbitkv/routing'
+import { toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { RunChange } from '../code.ts'
@@ -250,7 +250,7 @@ export class StoredRun {
     const { entries, batch } = this
     const { outcomes } = entries
     const { isRefusing } = this
-    if (this.phase === 'cancelling' && this.#holdsRuns) cancelChildren(this)
+    if (this.phase === 'cancelling') cancelChildren(this)
     for (const index of checkpoint.shielded ?? []) {
       if (entries.all.get(index)?.header.isShielded === undefined) entries.amend(index, { isShielded: true })
     }
@@ -407,7 +407,7 @@ export class StoredRun {
   /** Has a started or retried run wait for its turn. */
   queue(queuedAs: number): void {
     if (this.isExclusive) this.update({ isExclusive: true, queuedAs })
-    else if (this.#holdsRuns) this.update({ queuedAs })
+    else this.update({ queuedAs })
   }
 
   update(change: Partial<Run>): void {
@@ -436,10 +436,6 @@ export class StoredRun {
   /** Reports what no caller and no dead letter would show. */
   report(error: OrbitError): void {
     this.batch.afterWrite(() => this.environment.onFailure(this.address, this.header.method, error))
-  }
-
-  get #holdsRuns(): boolean {
-    return this.environment.shard.router.clusterVersion >= clusterVersions.heldRuns
   }
 
   get #timerKey(): Buffer {

@@ -2,7 +2,6 @@
 
 import type { PackedOutcome } from '@orbitkv/wire'
 import { type AtomicWrite, weightOf } from '../atomic-write.ts'
-import { spanningVersionMin } from '../limits.ts'
 import { slotOfKey } from '../nodes.ts'
 import type { Remote } from '../reader.ts'
 import type { WriteOptions } from '../types.ts'
@@ -16,8 +15,7 @@ export function sendAcross(
 ): Promise<PackedOutcome> {
   const { operations, conditions, hasClaims } = write
   const weight = weightOf(write, options)
-  if (weight === undefined || operations.length === 0 || !retriesWrites || nodes.version < spanningVersionMin)
-    return alone()
+  if (weight === undefined || operations.length === 0 || !retriesWrites) return alone()
   // The first is the coordinator's.
   const [first, ...others] = new Set([...operations, ...conditions].map(({ key }) => nodes.rangeOf(slotOfKey(key))))
   const span = `${first} ${hasClaims ? 'all' : others.sort()}`

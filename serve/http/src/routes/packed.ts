@@ -10,7 +10,6 @@ import {
   type GroupMember,
   hasRoomForTransactions,
   type KeyWrite,
-  kvErrors,
   type Lane,
   type Outcome,
   type SnapshotRead,
@@ -18,7 +17,7 @@ import {
   type WriteResult,
   withClaims,
 } from '@orbitkv/kv'
-import { clusterVersions, Intake, type Router } from '@orbitkv/routing'
+import { Intake, type Router } from '@orbitkv/routing'
 import { storeErrors } from '@orbitkv/store'
 import {
   type IndexedOperation,
@@ -159,7 +158,7 @@ function writeRoute(
       const operations = unpack(router, request.body)
       if (operations.some((operation) => operation.idempotencyKey !== undefined))
         return await writeWithReceipts(router, request, operations)
-      const batch = new PackedBatch(caller, operations, (operation) => admitMember(router, caller, operation, maySpan))
+      const batch = new PackedBatch(caller, operations, (operation) => admitMember(caller, operation, maySpan))
       const writes = batch.admitted
       const lane = laneOf(request)
       // The client may send a refused write again, so no later write may follow this request yet.
@@ -190,21 +189,13 @@ async function writeWithReceipts(
   return batch.reply(outcomes.map((outcome, at) => writeResultOf(batch.admitted[at][0], outcome)))
 }
 
-function admitMember(
-  { clusterVersion }: Router,
-  caller: Caller,
-  operation: IndexedOperation,
-  maySpan: boolean,
-): GroupMember {
+function admitMember(caller: Caller, operation: IndexedOperation, maySpan: boolean): GroupMember {
   const { op, index, key, keyspace, value, ttl, lease, write } = operation
   if (write !== undefined) {
     if (write.operations.length === 0 || write.after !== undefined || write.conditions.some(({ scan }) => scan))
       throw httpErrors.bad_request({
         problem: 'a write with a range, with `after` or without operations needs /v1/txn',
       })
-    const needed = clusterVersions.spanningGroups
-    if (maySpan && clusterVersion < needed)
-      throw kvErrors.needs_upgrade({ what: 'a packed write across shards', needed, found: clusterVersion })
     const { conditions, mutations, intent } = withClaims(admitWrite(caller, unpackWrite(write)))
     return {
       op: 'write',

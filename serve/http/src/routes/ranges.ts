@@ -3,7 +3,7 @@
 import { andThen } from '@orbitkv/base'
 import { compileGlob, type Glob } from '@orbitkv/bytes'
 import { accessKeyOf, type Entry, type KeyRange, kvErrors, type Page, type Scan, toKeyRange } from '@orbitkv/kv'
-import { clusterVersions, Intake, type Router } from '@orbitkv/routing'
+import { Intake, type Router } from '@orbitkv/routing'
 import type { TimeSlice } from '@orbitkv/runtime'
 import { type IndexedOperation, type PackedPage, packedScanPath, sharedScanEntriesMax } from '@orbitkv/wire'
 import * as v from 'valibot'
@@ -131,7 +131,7 @@ function packedScanRoute(router: Router): Route {
         if (takesSnapshot && scan.cursor) throw kvErrors.bad_token({ name: 'cursor' })
         if (takesSnapshot) caller.authorize('orbit.at')
         const { index, limit, reverse = false } = scan
-        const mayCount = router.clusterVersion >= clusterVersions.fieldIndexes && !takesSnapshot && !scan.cursor
+        const mayCount = !takesSnapshot && !scan.cursor
         if (limit < (mayCount ? 0 : 1) || limit > pageEntriesMax)
           validate(pageQuery.limit, String(limit), 'query.limit')
         return admitScan(caller, toKeyRange(scan), { keyspace, index, limit, reverse, keysOnly })

@@ -40,8 +40,8 @@ export interface TriedPiece {
 export interface Trial {
   readonly tried: TriedPiece[]
   readonly expiring: readonly Piece[]
-  /** PEXPIREAT commands that follow the pieces. A node of release 0.9.0 sends none. */
-  readonly expiries?: readonly Piece[]
+  /** PEXPIREAT commands that follow the pieces. */
+  readonly expiries: readonly Piece[]
   readonly isWatchBroken: boolean
   readonly revision: number
 }

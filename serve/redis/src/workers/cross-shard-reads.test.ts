@@ -115,10 +115,8 @@ for (const seed of seedsFor('reads across shards', { kept: [1, 2, 3, 4], fresh: 
   })
 }
 
-test('beside nodes of the last release, a read is a transaction, and their transactions run', async (t) => {
+test('a transaction whose parts have plain commands, as those of older releases have, runs', async (t) => {
   const cluster = await TestCluster.start(t)
-  for (const { host } of Object.values(cluster.nodes)) host.router.clusterVersion = 8
-  const sends = t.mock.method(Lane.prototype, 'send').mock
   const client = await cluster.connect('c')
   const workOf = (...words: string[]) => ({ database: 0, protocol: 2, user: undefined, commands: [words], watched: [] })
   const { host } = cluster.nodes.a
@@ -135,5 +133,4 @@ test('beside nodes of the last release, a read is a transaction, and their trans
   })
   await cluster.pass(300)
   assert.equal(await ask(client, 'MGET s t'), '*2 1 2')
-  assert.equal(sends.callCount(), 0)
 })

@@ -12,7 +12,6 @@
  */
 
 import { encodeText } from '@orbitkv/bytes'
-import { clusterVersions } from '@orbitkv/routing'
 import type { Client, ClientCall, ReadAcross } from '../connection/client.ts'
 import type { Sink } from '../connection/reply-slot.ts'
 import type { Command } from '../core/command.ts'
@@ -52,8 +51,7 @@ export class CrossShardReads {
   }
 
   takes({ spread, mayWrite }: Command): boolean {
-    const { clusterVersion } = this.#options.placement.router
-    return spread?.kind === 'split' && !mayWrite && clusterVersion >= clusterVersions.keyVersions
+    return spread?.kind === 'split' && !mayWrite
   }
 
   add(command: Command, { arguments: args, session: client }: ClientCall, slots: readonly number[]): void {

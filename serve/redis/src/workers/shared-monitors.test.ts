@@ -55,14 +55,3 @@ test('in a cluster, whose nodes stop sending when the monitor leaves', async (t)
   await clients[0].call('GET', 't')
   assert.equal(sends.callCount(), 0)
 })
-
-test('other nodes are asked only once all are upgraded', async (t) => {
-  const cluster = await TestCluster.start(t)
-  const [monitor, client] = [await cluster.connect('a'), await cluster.connect('b')]
-  for (const clusterVersion of [8, 9]) {
-    for (const { host } of Object.values(cluster.nodes)) host.router.clusterVersion = clusterVersion
-    await monitor.say(clusterVersion === 8 ? 'MONITOR\r\n' : '', 1100)
-    await client.say('GET t\r\n', 100)
-    assert.deepEqual(shown(monitor), clusterVersion === 8 ? [] : ['GET t'])
-  }
-})

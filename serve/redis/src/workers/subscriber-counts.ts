@@ -4,7 +4,6 @@
  */
 
 import { compileGlob, type Glob } from '@orbitkv/bytes'
-import { clusterVersions } from '@orbitkv/routing'
 import { every, type Timer } from '@orbitkv/runtime'
 import { type Channels, type RemoteSubscribers, type SubscriptionKind, subscriptionKinds } from '../core/channels.ts'
 import type { Monitors } from '../core/monitors.ts'
@@ -66,8 +65,6 @@ export class SubscriberCounts implements RemoteSubscribers {
 
   /** Sends one of this server's counts. Resolves once the others have it, or are late. */
   announce(kind: CountedKind, name: string): Promise<void> | undefined {
-    const { clusterVersion } = this.#options.placement.router
-    if (kind === 'monitors' && clusterVersion < clusterVersions.sharedMonitors) return undefined
     return this.#relays.taken(this.#relays.send(this.#options.placement.peers(), this.#wordsOf(kind, name)))
   }
 

@@ -1,13 +1,12 @@
 /** Turns the verdict into the errors and notes of `orbit config check`, and adds advice that only the check gives. */
 
-import { existsSync, statSync } from 'node:fs'
+import { statSync } from 'node:fs'
 import { messageOf, valueWithoutSecrets, withoutSecrets } from '@orbitkv/base'
 import { openObjects, s3Config } from '@orbitkv/objects'
 import { type Clock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { type ConfigPath, s3Settings } from '../../config/keys.ts'
 import { type ConfigFault, type ConfigNote, Configuration, type Env } from '../../config/load.ts'
 import { firstExpiry, parseBundle, readPem } from '../../config/pem.ts'
-import { isClusterNode } from '../../directory/cluster.ts'
 import { expiresSoon, expiryText } from '../../server/monitoring/certificate-warnings.ts'
 import { pathInUse, tlsPrefixes } from '../../server/verdict/files.ts'
 import { readRunning } from '../../server/verdict/in-force.ts'
@@ -24,7 +23,9 @@ export async function checkFiles(
   { triesPorts = false } = {},
 ): Promise<Configuration & { readonly verdict: Verdict }> {
   const inForce = readRunning(config)
-  const heldPorts = triesPorts ? (inForce?.ports ?? (mayRunUnrecorded(config) ? undefined : [])) : undefined
+  // A server that stores nothing has no record of its ports.
+  const isInMemory = config.get('persistence.backend') === 'memory'
+  const heldPorts = triesPorts ? (inForce?.ports ?? (isInMemory ? undefined : [])) : undefined
   const verdict = await verdictOf(config, { env, clock, asker: 'check', inForce, heldPorts })
   const refusals = [...verdict.refusals, ...(await backupTargetFaults(config, clock))]
   const faults = [...config.faults, ...refusals.map((one) => faultOf(config, one))]
@@ -33,12 +34,6 @@ export async function checkFiles(
   if (faults.length === 0) found.push(...verdict.ofStorage.map(({ key, text }): Note => [key, text]))
   const notes = found.map(([key, note]): ConfigNote => ({ key, origin: config.effective(key).origin, note }))
   return Object.assign(new Configuration(config.file, faults, [...config.notes, ...notes], config.values), { verdict })
-}
-
-/** Whether a server that keeps no record of its ports may be running: one of release 0.9.0, or one that stores nothing. */
-function mayRunUnrecorded(config: Configuration): boolean {
-  const path = config.get('persistence.mmap.data_dir')
-  return config.get('persistence.backend') === 'memory' || existsSync(`${path}/running`) || isClusterNode(path)
 }
 
 function faultOf(config: Configuration, { key, error }: Omit<Refusal, 'cause'>): ConfigFault {

@@ -44,7 +44,7 @@ export function start(worker: WorkerContext, ports: PeerPorts): Component {
   return {
     async listen() {
       if (node === undefined) await catchUp(startReadMsMax)
-      else if (!store.isUpgraded || !mayHaveRecord(node) || (!store.isStandby && hasMajority(node, 1)))
+      else if (!mayHaveRecord(node) || (!store.isStandby && hasMajority(node, 1)))
         await store.refresh(earlyReadMsMax).catch(() => {})
       // The listeners refuse an open server themselves. A stored password is not enough either, since a check cannot see it.
       if (exposed.length > 0 && !registry.isOpenToAll) throw cliErrors.undeclared_login({ setting: exposed[0].key })
@@ -76,7 +76,7 @@ function keepCurrent(worker: WorkerContext, node: ClusterNode | undefined, catch
   worker.onStop(() => timer.cancel())
   if (node === undefined) return
   if (registry.users.isIncomplete) void poll()
-  const stateOfCluster = (): string => `${worker.router.clusterVersion} ${mayHaveRecord(node)} ${inheritedUsers(node)}`
+  const stateOfCluster = (): string => `${mayHaveRecord(node)} ${inheritedUsers(node)}`
   let last = stateOfCluster()
   const unsubscribe = node.onChange(() => {
     if (last !== stateOfCluster()) void poll()

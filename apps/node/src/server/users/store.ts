@@ -8,8 +8,7 @@
 import type { AccessRegistry, SharedUsers, UserChange, UsersVersion } from '@orbitkv/access'
 import { Mutex, second } from '@orbitkv/base'
 import type { ClusterNode } from '@orbitkv/cluster'
-import { type Channel, clusterVersions } from '@orbitkv/routing'
-import { cliErrors } from '../../errors.ts'
+import type { Channel } from '@orbitkv/routing'
 import { clusterHandle, clusterOf } from '../cluster/handle.ts'
 import type { WorkerContext } from '../component.ts'
 import { onEveryNode } from '../console/every-node.ts'
@@ -57,18 +56,12 @@ export class UserStore implements SharedUsers {
     return state !== undefined && state !== 'removed'
   }
 
-  /** Whether every node can read the record. Until then, nobody writes one. */
-  get isUpgraded(): boolean {
-    return this.#worker.router.clusterVersion >= clusterVersions.storedUsers
-  }
-
   get isStandby(): boolean {
     const role = this.#worker.shared(clusterHandle).region?.record.role
     return role === 'standby' || role === 'promoting'
   }
 
   async read(): Promise<UsersVersion | undefined> {
-    if (!this.isUpgraded) throw cliErrors.users_not_upgraded()
     const found = await readRecord(this.#worker.router, 0, { timeoutMs: readMsMax })
     if (found === undefined) this.#inherit()
     return found
@@ -103,9 +96,7 @@ export class UserStore implements SharedUsers {
   async refresh(timeoutMs: number): Promise<void> {
     const cluster = this.#cluster
     const registry = this.#registry
-    // A standby may still be at an older version than the primary whose record it has copied.
-    const mayHaveOne = cluster === undefined || (mayHaveRecord(cluster) && (this.isUpgraded || isMarked(cluster)))
-    if (!mayHaveOne) return this.#inherit()
+    if (cluster !== undefined && !mayHaveRecord(cluster)) return this.#inherit()
     const consistency = this.isStandby ? 'eventual' : 'strong'
     const { version } = registry
     const found = await readRecord(this.#worker.router, version, { timeoutMs, consistency })
@@ -119,7 +110,7 @@ export class UserStore implements SharedUsers {
   async #settle(): Promise<void> {
     const cluster = this.#cluster
     const registry = this.#registry
-    if (!this.isUpgraded || this.isStandby || registry.users.isIncomplete) return
+    if (this.isStandby || registry.users.isIncomplete) return
     if (this.#isAhead) await registry.update(() => {})
     const { version, declared } = registry
     if (version !== this.#settled?.version || declared !== this.#settled.declared || version === 0) {
