@@ -27,7 +27,7 @@ import { describeSkips, unexpectedSkips } from './skips.mjs'
 import { addTotals, fillCompileCache, findTests, formatTotals, noTotals, onDisk, runTests } from './suite.mjs'
 import { writeTestBundles } from './test-bundles.mjs'
 import { needsBuild } from './test-sources.mjs'
-import { dividedTests, tierOf } from './tiers.mjs'
+import { dividedTests, needsPrograms, tierOf } from './tiers.mjs'
 import { pinnedNode, root, run, runTool, ToolError, toolEnvironment } from './toolchain.mjs'
 
 await runTool(async () => {
@@ -57,7 +57,7 @@ await runTool(async () => {
   const divided = process.env.ORBIT_SEED === undefined ? dividedTests : []
   const files = share.filter((path) => tier === undefined || tierOf(path) === tier || divided.includes(path))
   const variants = { TEST_TIER: divided.length === 0 ? '' : changed ? 'quick' : (tier ?? '') }
-  const needsSystem = !isFast && files.some((path) => tierOf(path) === 'system')
+  const needsSystem = !isFast && files.some(needsPrograms)
   const isOfPages = changed?.every((path) => path.endsWith('.md'))
   const hasStaticChecks =
     !isOfPages && filter === undefined && shard === undefined && !flags.has('--unit') && tier !== 'system'
@@ -102,15 +102,15 @@ await runTool(async () => {
 
   // On a new machine this takes minutes and is mostly I/O, so the steps that need no server run meanwhile.
   const servers = needsSystem ? installTestServers() : Promise.resolve(true)
+  /** @type {Promise<string[]> | undefined} */
+  let checks
   try {
     await setup({ forTests: !isFast, dist: false })
-    const steps = await Promise.all([
-      // Only the system tier uses the built packages.
-      needsSystem || files.some(needsBuild) ? buildStep() : [],
-      hasStaticChecks ? staticChecks(linted) : [],
-    ])
-    failures.push(...steps.flat())
-    // If the source does not bundle, the steps above have already failed, and the tests will give details.
+    // Types and lint run beside the tests.
+    if (hasStaticChecks) checks = staticChecks(linted)
+    // Only the system tier uses the built packages.
+    if (needsSystem || files.some(needsBuild)) failures.push(...(await buildStep()))
+    // If the source does not bundle, the type check fails too, and the tests will give details.
     bundles = await writeTestBundles().catch(() => '')
     await fillCompileCache(files)
   } finally {
@@ -121,6 +121,8 @@ await runTool(async () => {
   await runPass('further variants of the changed tests', changedDivided, { TEST_TIER: 'system' })
   if (!isFast && tier !== 'quick')
     await runPass('tests on the plain JavaScript disk', onDisk(share), { ORBIT_NATIVE: '0' })
+
+  failures.push(...((await checks) ?? []))
 
   if (tier !== undefined && shard === undefined) keepTimes(tier, msByFile)
   for (const line of describeSkips(skips, 'skipped')) console.log(line)

@@ -11,7 +11,7 @@ import { shardOf } from './shards.mjs'
 import { describeSkips, unexpectedSkips } from './skips.mjs'
 import { findTests, isSlow, onDisk, testVariables } from './suite.mjs'
 import { groupTests, writeGroup } from './test-groups.mjs'
-import { dividedTests, quickTests, systemTests, tierOf } from './tiers.mjs'
+import { dividedTests, longQuickTests, simulatedTests, systemTests, tierOf } from './tiers.mjs'
 import { root } from './toolchain.mjs'
 
 test('a second path filter is rejected', () => {
@@ -50,8 +50,8 @@ test('every test file of the repository is in a tier, and continuous integration
   assert.deepEqual([...quick, ...system].sort(), written.sort())
   const unused = (starts: readonly string[], files: string[]) =>
     starts.filter((start) => !files.some((path) => path.startsWith(start)))
-  assert.deepEqual([...unused(Object.values(quickTests).flat(), quick), ...unused(systemTests, system)], [])
-  assert.deepEqual(unused(dividedTests, quick), [])
+  assert.deepEqual([...unused(simulatedTests, written), ...unused(systemTests, system)], [])
+  assert.deepEqual(unused([...longQuickTests, ...dividedTests], quick), [])
   assert.match(readFileSync(join(root, '.ci/run'), 'utf8'), /^npm test .*\nnpm run test:system /m)
 })
 
