@@ -14,7 +14,6 @@ import { eraseSome } from '../storage/erasure.ts'
 import { ActorAddress } from '../storage/keys.ts'
 import { Attempt, type Steps } from './attempt.ts'
 import type { Environment } from './environment.ts'
-import { Hold } from './hold.ts'
 import type { AttemptMark, Job } from './job.ts'
 import { isSharedJob } from './job-checks.ts'
 import { Mailbox, type MailboxTotals } from './mailbox.ts'
@@ -42,7 +41,7 @@ export class Activation {
   readonly environment: Environment
   readonly address: ActorAddress
   readonly label: string
-  readonly mailbox: Mailbox<Attempt>
+  readonly mailbox: Mailbox
   instance: Instance | undefined
   /** Whether `onActivate` has succeeded in the instance, and the actor was not deactivated or deleted since. */
   isActive = false
@@ -52,11 +51,6 @@ export class Activation {
   preloaded: Set<string> | undefined
   /** The number of writes to the actor's state and keys. */
   writes = 0
-  /** Absent until a job has needed the actor's runs. */
-  hold: Hold | undefined
-  /** How many attempts it has had, and how many wait for a run or an exclusive method. */
-  arrivals = 0
-  queuedCount = 0
   /** When its last job ended. */
   usedAt = 0
   /** The previous and next entries in the LRU list of idle activations. */
@@ -75,7 +69,7 @@ export class Activation {
     this.environment = owner.environment
     this.address = new ActorAddress(actor)
     this.label = labelOf(actor)
-    this.mailbox = new Mailbox(owner.totals)
+    this.mailbox = new Mailbox(this)
   }
 
   get attempts(): Iterable<Attempt> {
@@ -97,24 +91,9 @@ export class Activation {
     return { node, shard: shard.id, epoch: shard.epoch, grantedAt: this.#grantedAt, expiresAt }
   }
 
-  /** The number of attempts that wait for the lock or for their turn. */
-  get waiterCount(): number {
-    return this.mailbox.waiters.length + this.queuedCount
-  }
-
-  /** The waiting attempts that have not started. */
-  get newcomers(): Attempt[] {
-    const queued = this.environment.runs.exclusive.find(this.address)?.waiters ?? []
-    return [
-      ...this.mailbox.waiters.flatMap(({ who, isResuming }) => (isResuming ? [] : who)),
-      ...queued,
-      ...(this.hold?.waiters ?? []),
-    ]
-  }
-
   get waits(): WaitsReply {
     const { holder } = this.mailbox
-    const callers = this.newcomers.flatMap(({ job }) => job.origin?.chain.at(-1) ?? [])
+    const callers = this.mailbox.newcomers.flatMap(({ job }) => job.origin?.chain.at(-1) ?? [])
     return {
       callees: holder?.turn === undefined || holder.turn.letsCallsIn ? [] : [...holder.turn.callees],
       callers,
@@ -143,11 +122,6 @@ export class Activation {
     return this.#byIdentity?.get(identity)
   }
 
-  /** Call it under the lock. */
-  loadHold(): void {
-    this.hold = new Hold(this, this.environment.records.range('runs', this.address.range()))
-  }
-
   /** Cancels the waiting or running job with this identity and owner. Returns whether there was one. */
   cancel(identity: string, owner: string | undefined): boolean {
     const attempt = this.#byIdentity?.get(identity)
@@ -171,8 +145,8 @@ export class Activation {
   onActivated(): void {
     this.isActive = true
     this.environment.observer?.onActivation(this.address.type)
-    for (const { who } of [...this.mailbox.waiters])
-      if ((who.isShared || who.trial) && !who.hasStarted) this.mailbox.leave(who)
+    for (const one of this.mailbox.newcomers)
+      if ((one.isShared || one.trial) && !one.hasStarted) this.mailbox.leave(one)
   }
 
   /** Call it after the write that deletes the actor. */
@@ -254,7 +228,7 @@ export class Activation {
    */
   #countBeside({ isShared }: Attempt, total: number): number {
     if (isShared) return this.environment.registry.isIsolated ? this.#sharedCount : 0
-    return total - this.waiterCount - this.#sharedCount
+    return total - this.mailbox.size - this.#sharedCount
   }
 
   #track(attempt: Attempt, result: Promise<string>): void {

@@ -24,7 +24,7 @@ const lateHooksMax = 1000
 
 export class Activations implements ActivationOwner {
   readonly environment: Environment
-  readonly totals: MailboxTotals = { calls: 0, bytes: 0 }
+  readonly totals: MailboxTotals = { calls: 0, bytes: 0, blocked: new Set(), background: 0 }
   size = 0
   isDraining = false
   readonly #byType = new Map<string, SplitMap<string, Activation>>()
@@ -63,7 +63,7 @@ export class Activations implements ActivationOwner {
     const waiting = new Set(runCallees.length === 0 ? [] : [...runCallees, ...pending.map(({ label }) => label)])
     const waits = (attempt: Attempt): boolean => {
       const callees = attempt.turn?.callees ?? []
-      if (this.environment.runs.exclusive.waiters.has(attempt)) return true
+      if (this.totals.blocked.has(attempt)) return true
       return callees.length > 0 && callees.every((callee) => waiting.has(labelOf(callee)))
     }
     return pending.every(({ mailbox, attempts }) => {
@@ -77,6 +77,11 @@ export class Activations implements ActivationOwner {
     return this.#attempts().filter(
       ({ job, isStalled }) => job.mark !== undefined && !(isStalled && job.guard instanceof Delivery),
     ).length
+  }
+
+  /** The labels of the actors at which a caller waits for the end or the sleep of a method. */
+  get callees(): string[] {
+    return [...this.totals.blocked].flatMap(({ job, activation }) => (job.mark ? [] : activation.label))
   }
 
   find({ type, id }: ActorName): Activation | undefined {
@@ -123,7 +128,7 @@ export class Activations implements ActivationOwner {
     const nowMs = shard.clock.monotonic()
     for (const activation of this.#pending) {
       for (const attempt of activation.attempts) attempt.tick(nowMs)
-      if (activation.waiterCount > 0) this.#deadlocks.check(activation, nowMs)
+      if (activation.mailbox.size > 0) this.#deadlocks.check(activation, nowMs)
     }
     for (let count = 0; count < deactivationsPerTickMax; count++) {
       const oldest = this.#oldest

@@ -5,7 +5,7 @@
  *
  * Invariant: a turn starts and writes only while its attempt holds the lock. The lock is released when the write is
  * appended to the log, not when it commits. That is safe because the shard host delays each reply until the commit.
- * A shared method needs no lock, since it writes only what an operator may. Any other also needs its turn (hold.ts, exclusive-queue.ts).
+ * A shared method needs no lock, since it writes only what an operator may. Any other waits in the mailbox for its turn.
  *
  * The steps are generators that yield a promise only when they must wait, so an embedded call usually creates no
  * promise. Those that use the store are `attempts`, which wait for the disk under the lock, so jobs keep their order. The
@@ -23,16 +23,17 @@ import type { HookName } from '../hosted-type.ts'
 import { type Outcome, resultOf } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import type { Activation } from './activation.ts'
-import { recordPassing } from './earlier-calls.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
-import type { Place } from './exclusive-queue.ts'
 import type { AttemptMark, Job } from './job.ts'
-import { assertNoCycle, assertRoom, hostedTypeOf, isExclusiveJob, isRefusal, isSharedJob } from './job-checks.ts'
+import { hostedTypeOf, isExclusiveJob, isRefusal, isSharedJob } from './job-checks.ts'
 import { chooseInstance, deactivate, undoCreation } from './lifecycle.ts'
+import type { Blocker } from './mailbox.ts'
 import type { Permits } from './permits.ts'
 import { askParent } from './queued-children.ts'
-import { isDiscarded, runTrial } from './trial.ts'
+import type { Decision } from './rule.ts'
+import { isDiscarded, recordPassing, runTrial } from './trial.ts'
 import { ShardTurn } from './turn.ts'
+import type { Method } from './unfinished.ts'
 import { Parked, writeDeletion, writeOutcome, writeRecordOnly } from './writes.ts'
 
 export type Steps<Result = void> = Generator<Promise<unknown>, Result, unknown>
@@ -53,7 +54,8 @@ export class Attempt {
   readonly job: Job
   readonly isShared: boolean
   readonly arrival: number
-  place: Place | undefined
+  /** Its turn among the exclusive methods, if it is a call of one. */
+  place: Method | undefined
   /** Present while its method runs as a shared one on trial. */
   trial: TurnStart['trial']
   /** Whether that trial has shown that it may pass a holder. */
@@ -61,8 +63,8 @@ export class Attempt {
   wasTried = false
   /** Whether an earlier call was waiting when its trial began. */
   isBehind = false
-  /** Present until its trial has passed or been discarded, and resolves then. */
-  verdict: Promise<void> | undefined
+  /** Present until its trial has passed or been discarded. They are called then. */
+  onVerdict: (() => void)[] | undefined
   /** Whether the code that made this call in the shard's process has yet to await anything. */
   isInBurst = false
   /** The identities of its caller's later calls that have ended before it. */
@@ -86,6 +88,8 @@ export class Attempt {
   /** Set while the attempt waits to start and can still fail with `actors.busy`. */
   #waitingSinceMs: number | undefined
   #isMarked = false
+  /** Whether a trial has shown that it needs its turn. */
+  #needsTurn = false
   /** Whether it has run `onActivate` for an actor that had no stored state. */
   #mayHaveCreated = false
   /** Whether its method failed after a nested call or a wait. The error may then be another actor's refusal. */
@@ -99,7 +103,7 @@ export class Attempt {
   constructor(activation: Activation, job: Job) {
     this.activation = activation
     this.job = job
-    this.arrival = activation.arrivals++
+    this.arrival = activation.mailbox.arrivals++
     this.#environment = activation.environment
     this.isShared = isSharedJob(this.#environment.registry.find(activation.address.type), job)
   }
@@ -120,6 +124,16 @@ export class Attempt {
     this.#stalled ??= Promise.withResolvers()
     if (this.isStalled) this.#stalled.resolve(true)
     return this.#stalled.promise
+  }
+
+  get mayTry(): boolean {
+    const { job, activation } = this
+    if (this.#needsTurn || job.run !== undefined) return false
+    return this.#environment.registry.find(activation.address.type)?.isSynchronous(job.method) === true
+  }
+
+  onRunEnded(id: string): void {
+    if (!this.job.mark && (!this.hasStarted || this.trial)) this.missedRuns = (this.missedRuns ?? new Set()).add(id)
   }
 
   stall(): void {
@@ -191,7 +205,7 @@ export class Attempt {
     const actor = activation.label
     if (turn !== undefined) {
       const { timeoutMs } = turn
-      if (turn.stored?.holdsSteps && activation.mailbox.waiters.length === 0) turn.ring(true)
+      if (turn.stored?.holdsSteps && activation.mailbox.contenders === 0) turn.ring(true)
       const runningMs = turn.runningMs(nowMs)
       if (runningMs >= timeoutMs)
         this.#interrupt?.(actorErrors.deadline_exceeded({ actor, method: turn.method, timeoutMs }))
@@ -204,8 +218,7 @@ export class Attempt {
       const timeoutMs = this.#environment.registry.find(activation.address.type)?.timeoutMs ?? Infinity
       if (this.waitedMs(nowMs) < timeoutMs || activation.mailbox.holder?.waitsOnlyForDisk) return
       const error = actorErrors.busy({ actor, timeoutMs })
-      // A message, reminder or run keeps its place, however long the holder takes.
-      if (!(job.mark && this.place)) this.#environment.onFailure(activation.address, job.method, error)
+      this.#environment.onFailure(activation.address, job.method, error)
       this.abort(error)
     }
   }
@@ -228,7 +241,7 @@ export class Attempt {
     const { mailbox } = this.activation
     if (mailbox.tryLock(this, true)) return undefined
     this.releasePermit()
-    return mailbox.wait(this, true, yields)
+    return mailbox.resume(this, yields)
   }
 
   async #drive(steps: Steps<string>, first: IteratorResult<Promise<unknown>, string>): Promise<string> {
@@ -256,37 +269,13 @@ export class Attempt {
   *#steps(): Steps<string> {
     const { activation, job } = this
     const { mailbox } = activation
-    let isPostponed = false
     try {
       if (job.kind === 'hook' && job.method === '')
         return yield* attempts(() => writeRecordOnly(this.#environment, job.guard))
       if (job.access === 'subscribe' && (yield* this.#runBesideOthers())) return ''
-      const shared = this.isShared ? yield* this.#runShared() : undefined
-      if (shared !== undefined) return shared
-      const passed = job.overtakes || activation.hold?.keepsOut(this) ? yield* this.#passOrWait() : undefined
-      if (passed !== undefined) return passed
-      if (!mailbox.tryLock(this)) {
-        // Waiting for the disk here would let later jobs overtake this one. The check is repeated under the lock.
-        const { done, value: recorded } = this.#findOutcome().next()
-        if (done && recorded !== undefined) return resultOf(recorded)
-        // In the mailbox it would hold back the steps of the very run for which it has to wait.
-        const isBehindRun = done && mailbox.holder?.job.run?.isExclusive && mailbox.waiters.length === 0
-        if (isBehindRun && isExclusiveJob(activation, job)) yield* this.#takePlace()
-        else yield this.#enqueue()
-        yield* this.#checkPredecessor()
-      }
-      let recorded = job.guard && (yield* this.#findOutcome())
-      if (activation.hold === undefined) yield* attempts(() => activation.loadHold())
-      while (recorded === undefined) {
-        if (activation.hold!.keepsOut(this)) {
-          const result = yield* this.#passOrWait()
-          if (result !== undefined) return result
-        } else if (this.place || !isExclusiveJob(activation, job) || !(yield* this.#takePlace())) break
-        yield* this.#checkPredecessor()
-        recorded = yield* this.#findOutcome()
-      }
-      activation.hold!.leave(this)
-      if (recorded !== undefined) return resultOf(recorded)
+      const result = yield* this.#takeTurn()
+      if (result !== undefined) return result
+      mailbox.remove(this)
       if (job.run?.parent !== undefined) yield askParent(this, job.run.parent)
       if (job.kind === 'delete') return yield* attempts(() => writeDeletion(this, job.guard))
       if (job.kind === 'hook' && job.method === 'onDeactivate') return yield* deactivate(this)
@@ -294,51 +283,75 @@ export class Attempt {
       return yield* this.#run()
     } catch (error) {
       if (error instanceof Parked) return error.result
-      isPostponed = job.mark !== undefined && (hasCode(error, 'actors.busy') || hasCode(error, 'actors.overloaded'))
       return yield* this.#fail(error)
     } finally {
       this.releasePermit()
       if (job.predecessor !== undefined && (this.isShared || this.wasTried)) recordPassing(this)
-      activation.hold?.leave(this)
-      this.place?.queue.leave(this.place, isPostponed && !this.hasStarted)
+      mailbox.remove(this, true)
       mailbox.leave(this)
     }
   }
 
-  /** The predecessor may have left the mailbox without running. */
-  *#checkPredecessor(): Steps {
-    const { predecessor } = this.job
-    if (predecessor) yield* attempts(() => this.#environment.order.assertKnown(this.activation.address, predecessor))
-  }
-
-  /** For a job that a run keeps out. Returns its result if it has passed that run, and otherwise ends with the lock. */
-  *#passOrWait(): Steps<string | undefined> {
+  /** Follows the rule until the method may start, and then has the lock. Returns the job's result if it needs no turn. */
+  *#takeTurn(): Steps<string | undefined> {
     const { activation, job } = this
-    const { mailbox, hold, address } = activation
-    const isNew = job.overtakes || hold!.enter(this)
-    const recorded = job.guard && (yield* this.#findOutcome())
-    if (recorded !== undefined) return resultOf(recorded)
-    if (isNew && !job.run && this.#environment.registry.find(address.type)?.isSynchronous(job.method)) {
-      // Outside its steps, a run may have told others of changes that it has yet to commit, so a read waits for that commit.
-      const isEarly = !job.mark && !job.overtakes && mailbox.holder?.turn?.stored?.steps.size === 0
-      const result = yield* runTrial(this, isEarly, this.#runOnTrial())
-      if (result !== undefined) return result
-      if (isEarly && !this.mayPass) {
-        hold!.leave(this)
-        if (!mailbox.tryLock(this)) yield this.#enqueue()
-        return undefined
+    const { mailbox, address } = activation
+    let result = this.isShared ? yield* this.#runShared() : undefined
+    if (job.overtakes) result ??= (yield* this.#pass()) ?? (this.mayPass ? undefined : '')
+    // `isChecked` says that the job's outcome and the actor's runs have been read under the lock.
+    for (let isChecked = false; result === undefined; ) {
+      const decision = mailbox.decide(this)
+      const { verdict, by } = decision
+      const isHeld = by !== undefined && by.state !== 'executing'
+      // While it waited for the lock, it would hold back the steps of the very run for which it has to wait.
+      const mayPlace = isChecked || (mailbox.holder?.job.run?.isExclusive && mailbox.contenders === 0)
+      if (mayPlace && !isHeld && !this.place && !job.run && mailbox.unfinished && isExclusiveJob(activation, job)) {
+        mailbox.place(this)
+      } else if (verdict !== 'run') {
+        isChecked = false
+        if (isHeld) mailbox.enter(this, by)
+        result = verdict === 'try' ? yield* this.#pass() : yield* this.#wait(decision, isHeld)
+      } else if (isChecked) break
+      else {
+        isChecked = mailbox.tryLock(this)
+        const recorded = job.guard && (yield* this.#findOutcome())
+        if (recorded !== undefined) return resultOf(recorded)
+        if (mailbox.unfinished === undefined) yield* attempts(() => this.#environment.runs.unfinishedOf(address))
       }
     }
-    if (job.overtakes && !this.mayPass) return ''
-    if (this.mayPass) hold?.leave(this)
-    const held = hold?.wait(this)
-    // A message, reminder or run waits for as long as the holder takes.
-    this.#waitingSinceMs = job.mark ? undefined : (this.#waitingSinceMs ?? this.#environment.shard.clock.monotonic())
-    if (held !== undefined) {
-      mailbox.leave(this)
-      yield held
-    }
-    if (!mailbox.tryLock(this)) yield held !== undefined ? mailbox.wait(this, false) : this.#enqueue()
+    return result
+  }
+
+  /** Ends with the lock, unless the job has an outcome or must be decided again. */
+  *#wait(decision: Decision<Blocker>, isHeld: boolean): Steps<string | undefined> {
+    const { mailbox, address } = this.activation
+    const { mark, predecessor } = this.job
+    // Waiting for the disk outside the list would let later jobs overtake this one. The check is repeated under the lock.
+    const found = isHeld ? { done: true, value: yield* this.#findOutcome() } : this.#findOutcome().next()
+    if (found.done && found.value !== undefined) return resultOf(found.value as Outcome)
+    const { by } = isHeld ? mailbox.decide(this) : decision
+    if (by?.method !== decision.by?.method || by?.state !== decision.by?.state) return undefined
+    yield this.#enqueue(decision, mark !== undefined && (isHeld || isExclusiveJob(this.activation, this.job)))
+    // The predecessor may have left the mailbox without running.
+    if (predecessor) yield* attempts(() => this.#environment.order.assertKnown(address, predecessor))
+    return undefined
+  }
+
+  /** Tries the method beside the run that holds the actor. Returns its result if it has passed. */
+  *#pass(): Steps<string | undefined> {
+    const { activation, job } = this
+    const { mailbox } = activation
+    const recorded = job.guard && (yield* this.#findOutcome())
+    if (recorded !== undefined) return resultOf(recorded)
+    // Outside its steps, a run may have told others of changes that it has yet to commit, so a read waits for that commit.
+    const isEarly = !job.mark && !job.overtakes && mailbox.holder?.turn?.stored?.steps.size === 0
+    const result = yield* runTrial(this, isEarly, this.#runOnTrial())
+    if (result !== undefined) return result
+    this.#needsTurn = !isEarly
+    if (isEarly || this.mayPass) mailbox.remove(this)
+    const decision = isEarly ? mailbox.decide(this, 'passing') : undefined
+    if (decision?.by !== undefined) return yield* this.#wait(decision, false)
+    if (isEarly) mailbox.tryLock(this)
     return undefined
   }
 
@@ -350,28 +363,13 @@ export class Attempt {
     return yield* this.#run()
   }
 
-  /** Ends with the lock, once no other exclusive method holds the actor. Returns whether other jobs may have run meanwhile. */
-  *#takePlace(): Steps<boolean> {
-    const { mailbox, address } = this.activation
-    const queue = yield* attempts(() => this.#environment.runs.exclusive.of(address))
-    this.place = queue.enter(this)
-    const held = this.place && queue.wait(this.place)
-    this.#waitingSinceMs ??= this.#environment.shard.clock.monotonic()
-    if (held !== undefined) {
-      mailbox.leave(this)
-      yield held
-    }
-    if (!mailbox.tryLock(this)) yield mailbox.wait(this, false)
-    return held !== undefined
-  }
-
   /** Returns undefined if it has taken the lock instead, because the actor must be activated first. */
   *#runShared(): Steps<string | undefined> {
     const { activation, job } = this
     for (let restarts = 0; activation.mailbox.holder !== this; ) {
       const instance = activation.sharedInstance(this)
       if (instance === undefined) {
-        if (!activation.mailbox.tryLock(this)) yield this.#enqueue()
+        if (!activation.mailbox.tryLock(this)) yield this.#enqueue(activation.mailbox.decide(this, 'passing'))
         continue
       }
       if (job.kind === 'hook') return yield* attempts(() => writeRecordOnly(this.#environment, job.guard))
@@ -408,12 +406,10 @@ export class Attempt {
     }
   }
 
-  #enqueue(): Promise<void> {
-    const { activation, job } = this
-    assertNoCycle(activation, job)
-    if (!activation.mailbox.holder?.waitsOnlyForDisk) assertRoom(activation, job, activation.mailbox.waiters.length)
-    this.#waitingSinceMs = this.#environment.shard.clock.monotonic()
-    return activation.mailbox.wait(this, false)
+  /** A message, reminder or run `isPatient` behind a method, and waits for as long as that takes. */
+  #enqueue(decision: Decision<Blocker>, isPatient = false): Promise<void> {
+    this.#waitingSinceMs = isPatient ? undefined : (this.#waitingSinceMs ?? this.#environment.shard.clock.monotonic())
+    return this.activation.mailbox.wait(this, decision)
   }
 
   *#admit(): Steps {

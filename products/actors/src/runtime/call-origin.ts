@@ -5,11 +5,11 @@ import { actorLimits } from '../api/limits.ts'
 import type { NestedCall } from '../journal-types.ts'
 import type { Origin } from '../protocol.ts'
 import type { Attempt } from './attempt.ts'
-import { tokenOf } from './exclusive-queue.ts'
 import type { Job } from './job.ts'
 import { limitShare } from './queued-children.ts'
 import { isRefusing } from './run-states.ts'
 import type { ShardTurn } from './turn.ts'
+import { tokenOf } from './unfinished.ts'
 
 const { callDepthMax } = actorLimits
 
@@ -30,7 +30,7 @@ export function originOf(attempt: Attempt, turn: ShardTurn, job: Job, { signal }
     holders,
   }
   if (signal === undefined) return origin
-  const holds = place === undefined && !turn.isReentrant
+  const holds = place === undefined && !job.run?.isExclusive && !turn.isReentrant
   const parent = { type, id, run: attempt.runId, signal, ...(holds && { holds }) }
   if (stored === undefined) return { ...origin, parent }
   if (isRefusing(stored.header, stored.phase)) return { ...origin, parent, isCancelled: true }

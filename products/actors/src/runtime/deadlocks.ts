@@ -32,7 +32,7 @@ export class DeadlockDetector {
 
   check(activation: Activation, nowMs: number): void {
     if (this.#probes === probesMax || nowMs - (this.#probedAtMs.get(activation) ?? -probeAfterMs) < probeAfterMs) return
-    const suspects = activation.newcomers.filter(
+    const suspects = activation.mailbox.newcomers.filter(
       (who) => who.job.origin?.chain.length && who.waitedMs(nowMs) >= probeAfterMs,
     )
     if (suspects.length === 0) return
@@ -42,7 +42,7 @@ export class DeadlockDetector {
       if (cycle === undefined || victimOf(cycle) !== activation.label) return
       const caller = labelOf(cycle[cycle.length - 1].actor)
       const waiter = suspects.find((who) => who.job.origin?.chain.some((actor) => labelOf(actor) === caller))
-      if (waiter !== undefined && activation.newcomers.includes(waiter))
+      if (waiter !== undefined && activation.mailbox.newcomers.includes(waiter))
         waiter.abort(deadlock(cycle.map(({ actor }) => actor)))
     }
     this.#probedAtMs.set(activation, nowMs)

@@ -4,9 +4,7 @@ import { OrbitError } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { HostedType } from '../hosted-type.ts'
-import { labelOf } from '../protocol.ts'
 import type { Activation } from './activation.ts'
-import { deadlock } from './deadlocks.ts'
 import type { Job } from './job.ts'
 
 const { mailboxBytesMax } = actorLimits
@@ -25,16 +23,6 @@ export function isSharedJob(type: HostedType | undefined, { kind, method, run }:
   if (type === undefined) return false
   if (kind === 'method') return run === undefined && type.isShared(method)
   return method === 'onConnect' && !type.hasHook(method)
-}
-
-/**
- * Calling back into an actor of the call chain deadlocks only if that actor still awaits a nested call. Its method may already have
- * returned without awaiting this one.
- */
-export function assertNoCycle(activation: Activation, { origin }: Job): void {
-  const chain = origin?.chain ?? []
-  const index = chain.findIndex((actor) => labelOf(actor) === activation.label)
-  if (index >= 0 && activation.waits.callees.length > 0) throw deadlock(chain.slice(index))
 }
 
 /** Throws unless the job may wait behind this many others. */

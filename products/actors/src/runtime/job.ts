@@ -58,8 +58,8 @@ export interface RunJob {
   /** Present if the run has to ask its parent before it begins. */
   readonly parent?: QueuedParent | undefined
   readonly id: string
+  readonly sequence: number
   readonly isExclusive: boolean
-  readonly holders: readonly string[] | undefined
   readonly lastCalls: LastCalls
   readonly stepCalls: StepCalls
   /** The steps that are stored as running for a last attempt, and whose functions have certainly not begun. */
@@ -76,6 +76,8 @@ export interface Job extends Trace {
   /** Present for a turn of a stored run. */
   readonly run?: RunJob | undefined
   readonly origin?: Origin | undefined
+  /** For a job without an `origin`: the tokens of the methods that wait for it. */
+  readonly holders?: readonly string[] | undefined
   /** The result of `authenticate`, as JSON text. */
   readonly caller?: string | undefined
   /** Who may repeat or cancel the call: the lasting part of `caller`, or nothing if the idempotency key is a secret. */

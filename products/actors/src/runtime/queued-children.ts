@@ -40,18 +40,14 @@ export function watchQueuedChild(attempt: Attempt, result: Promise<unknown>): vo
 }
 
 async function queueAsRun(attempt: Attempt, queuedAs: number): Promise<void> {
-  const { environment, address, label } = attempt.activation
+  const { environment, address, label, mailbox, owner } = attempt.activation
   const { shard, runs, registry } = environment
   const { method, guard, origin } = attempt.job
-  const isWaiting = (): boolean =>
-    !attempt.isAborted && !attempt.hasStarted && attempt.activation.newcomers.includes(attempt)
+  const isWaiting = (): boolean => !attempt.isAborted && !attempt.hasStarted && mailbox.newcomers.includes(attempt)
   const isExclusive = isExclusiveJob(attempt.activation, attempt.job) || undefined
-  const holders = isExclusive
-    ? await loadAndRun(shard, () => runs.exclusive.of(address).holdersBeside(attempt.place))
-    : []
-  const holder = attempt.activation.hold?.holderBefore(attempt)
-  if (holder !== undefined) holders.push(holder)
-  if ((holders.length === 0 && !runs.exclusive.waiters.has(attempt)) || !isWaiting()) return
+  await loadAndRun(shard, () => runs.unfinishedOf(address))
+  const holders = mailbox.holdersBefore(attempt)
+  if ((holders.length === 0 && !owner.totals.blocked.has(attempt)) || !isWaiting()) return
   const isCycle = await waitsForCaller(attempt, holders)
   await loadAndRun(shard, () => {
     if (!isWaiting() || guard?.find() !== undefined) return
@@ -61,11 +57,12 @@ async function queueAsRun(attempt: Attempt, queuedAs: number): Promise<void> {
     }
     const { place, runId } = attempt
     const batch = new Batch(environment)
+    // The run takes over the call's turn.
+    if (place) batch.afterWrite(() => mailbox.unfinished!.runs.set(runId, Object.assign(place, { header: run.header })))
     const run = createRun(attempt, batch, registry.get(address.type), randomKey())
     // An interrupted attempt of this call may have made nested calls.
     run.update({ isExclusive, calledAs: guard?.identity, queuedAs: place ? queuedAs : run.header.sequence })
     run.update({ parentSequence: origin?.parentSequence })
-    batch.afterWrite(() => place?.queue.handOver(place, runId, run.header))
     batch.write()
     attempt.abort(new Parked(runMarker + runId))
   })

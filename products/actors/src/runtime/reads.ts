@@ -60,7 +60,7 @@ export function inspect(activations: Activations, request: InspectRequest): Acto
   const nowMs = environment.shard.clock.monotonic()
   const reminders = records.range('timers', { ...address.range(reminderTag), limit: inspectedMax })
   const letters = records.range('deadLetters', { ...address.range(), reverse: true, limit: inspectedMax })
-  const exclusive = request.time === undefined ? environment.runs.exclusive : undefined
+  const present = request.time === undefined ? environment.runs : undefined
   const runs = describeRuns(records, address, inspectedMax, inspectedStepsMax)
   return {
     type: address.type,
@@ -71,7 +71,7 @@ export function inspect(activations: Activations, request: InspectRequest): Acto
     version: stored?.header,
     keys: records.count('keys', address.range()),
     outbox: records.count('outbox', address.range()),
-    mailbox: activation?.waiterCount ?? 0,
+    mailbox: activation?.mailbox.size ?? 0,
     lease: activation?.isActive ? activation.lease : undefined,
     reminders: firstPage(reminders).map(({ key, header, text }) => {
       const name = key.toString('utf8', address.prefix.length + reminderTag.length)
@@ -85,8 +85,8 @@ export function inspect(activations: Activations, request: InspectRequest): Acto
         )
         .slice(0, inspectedMax),
       recentCalls: request.time === undefined ? environment.recentCalls.of(labelOf(address)) : [],
-      runs: runs.map((run) => ({ ...run, ...exclusive?.describe(address, run.id) })),
-      ...exclusive?.describe(address),
+      runs: runs.map((run) => ({ ...run, ...present?.describeHolder(address, run.id) })),
+      ...present?.describeHolder(address),
       ...storedDetails(records, address),
     },
   }

@@ -14,15 +14,13 @@ import { cancelledMarker, runMarker } from '../journal-types.ts'
 import { type ActorName, labelOf, type Outcome, type RunRequest, resultOf, type SettleRequest } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import { ActorAddress } from '../storage/keys.ts'
-import type { Stored, Timer as StoredTimer } from '../storage/records.ts'
+import type { Run, Step, Stored, Timer as StoredTimer } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
 import type { Attempt } from './attempt.ts'
 import { type Environment, resume } from './environment.ts'
-import { ExclusiveQueues, isExclusiveRun, runIdentity } from './exclusive-queue.ts'
-import { sleepInQueue } from './exclusive-runs.ts'
-import type { Hold } from './hold.ts'
 import type { AttemptMark, Guard, Job, RunJob } from './job.ts'
 import { LastCalls } from './last-calls.ts'
+import { refusalAtStop } from './mailbox.ts'
 import { interruptions } from './open-entries.ts'
 import { Receipt } from './receipt.ts'
 import { Reservations } from './reservations.ts'
@@ -32,11 +30,13 @@ import { postponementMs } from './scheduler.ts'
 import { refusalOfRetry } from './stale-retries.ts'
 import { StepCalls } from './step-calls.ts'
 import { runSource, StoredRun } from './stored-run.ts'
+import { kindOf, sleepInQueue, tokenOf, Unfinished } from './unfinished.ts'
 import { WideRuns } from './wide-runs.ts'
 
 /** Longer than a client waits for one call. */
 const callerWaitMs = 10 * minute
 const callersMax = 100_000
+const cachedMax = 1024
 /** How long a cancelled method that is outside any step has to reach the next one, where it can catch the error. */
 const cancelGraceMs = second
 
@@ -53,18 +53,18 @@ interface Caller {
 export class Runs {
   readonly wide = new WideRuns()
   readonly reservations = new Reservations()
-  readonly exclusive: ExclusiveQueues
   readonly #activations: Activations
   readonly #environment: Environment
   /** By actor and run. */
   readonly #callers = new Map<string, Set<Caller>>()
+  /** What was last read of the actors that are not in memory. */
+  readonly #cached = new Map<string, Unfinished>()
   #callerCount = 0
   #isStopped = false
 
   constructor(activations: Activations) {
     this.#activations = activations
     this.#environment = activations.environment
-    this.exclusive = new ExclusiveQueues(this.#environment)
   }
 
   /** The labels of the actors for whose runs a method or step in progress waits. */
@@ -122,8 +122,40 @@ export class Runs {
     for (const caller of this.#callers.get(`${labelOf(actor)}\0${id}`) ?? []) caller.answer(outcome)
   }
 
-  holdOf(actor: ActorName): Hold | undefined {
-    return this.#activations.find(actor)?.hold
+  unfinishedOf(address: ActorAddress): Unfinished {
+    const mailbox = this.#activations.find(address)?.mailbox
+    const label = labelOf(address)
+    const found = mailbox?.unfinished ?? this.#cached.get(label) ?? new Unfinished(this.#environment, address)
+    this.#cached.delete(label)
+    if (mailbox !== undefined) mailbox.unfinished = found
+    else this.#cached.set(label, found)
+    if (this.#cached.size > cachedMax) this.#cached.delete(this.#cached.keys().next().value!)
+    return found.refresh()
+  }
+
+  /** `header` is undefined once the run has ended. */
+  onWritten(actor: ActorName, id: string, header: Run | undefined, open: readonly Step[]): void {
+    const mailbox = this.#activations.find(actor)?.mailbox
+    if (mailbox?.unfinished !== undefined) mailbox.onRunWritten(id, header, open)
+    else this.#cached.get(labelOf(actor))?.onWritten(id, header, open)
+  }
+
+  /** Describes the exclusive method that holds an actor, or the one that matters to an exclusive run of it. */
+  describeHolder(address: ActorAddress, id?: string): Pick<RunInfo, 'heldBy'> {
+    const { holders, runs } = this.unfinishedOf(address)
+    if (id !== undefined && runs.get(id)?.kind !== 'exclusive') return {}
+    const holder = holders.find((one) => one.id === id) ?? holders.at(0)
+    return holder === undefined ? {} : { heldBy: { method: holder.name, run: holder.header && holder.id } }
+  }
+
+  /** The tokens of the methods that wait, through a queued call or child, for the method with this token. */
+  callersBehind(address: ActorAddress, holder: string): string[] {
+    const { holders, exclusive } = this.unfinishedOf(address)
+    const mailbox = this.#activations.find(address)?.mailbox
+    const calls = mailbox?.newcomers.filter((attempt) => mailbox.holdersBefore(attempt).includes(holder)) ?? []
+    const queued = holders.some(({ id }) => tokenOf(address, id) === holder) ? exclusive.slice(holders.length) : []
+    const callers = [...calls.map(({ job }) => job.origin?.holders ?? job.holders), ...queued.map((one) => one.callers)]
+    return [...new Set(callers.flatMap((tokens) => tokens ?? []))]
   }
 
   onPhase(actor: ActorName, id: string, phase: RunPhase): void {
@@ -180,13 +212,13 @@ export class Runs {
       return (
         stored && {
           ...describeRun(records, address, id, stored.header, Infinity),
-          ...this.exclusive.describe(address, id),
+          ...this.describeHolder(address, id),
         }
       )
     }
     if (action === 'find') {
       const found = findRun(records, address, id, 'runs', Infinity)
-      if (found !== undefined) return { ...found, ...this.exclusive.describe(address, id) }
+      if (found !== undefined) return { ...found, ...this.describeHolder(address, id) }
       return findRun(records, address, id, 'finishedRuns', Infinity)
     }
     const job: Job = { kind: 'method', method: 'run()', args: JSON.stringify([id, action]) }
@@ -235,7 +267,8 @@ export class Runs {
     this.#isStopped = true
     for (const callers of this.#callers.values()) for (const caller of callers) caller.answer(leftRunning())
     this.wide.clear()
-    this.exclusive.stop()
+    // A holder may not end before its shard stops, so the jobs that wait for it are left to the next leader.
+    for (const attempt of this.#activations.totals.blocked) attempt.abort(refusalAtStop(attempt))
   }
 
   /** A message or reminder that is cancelled becomes a dead letter, since nobody waits for its outcome. */
@@ -292,22 +325,20 @@ class NextTurn implements Guard, AttemptMark {
   readonly #environment: Environment
   readonly #address: ActorAddress
   readonly #id: string
-  readonly #sequence: number
 
   constructor(environment: Environment, address: ActorAddress, id: string, stored: Stored<'runs'>, dueAt: number) {
     const { sequence, method, caller, connection, receipt, parentSequence } = stored.header
     this.#environment = environment
     this.#address = address
     this.#id = id
-    this.#sequence = sequence
-    this.identity = runIdentity(stored.header)
+    this.identity = `run ${sequence}`
     this.dueAt = dueAt
     const run = {
       id,
+      sequence,
       lastCalls: new LastCalls(),
       stepCalls: new StepCalls(),
-      isExclusive: isExclusiveRun(environment, address, stored.header),
-      holders: stored.header.holders,
+      isExclusive: kindOf(environment, address, stored.header) === 'exclusive',
       parent:
         parentSequence === undefined ? undefined : receipt?.parent && { ...receipt.parent, sequence: parentSequence },
     }
@@ -318,6 +349,7 @@ class NextTurn implements Guard, AttemptMark {
       caller,
       connection,
       run,
+      holders: stored.header.holders,
       guard: this,
       mark: this,
       ...stored.header.trace,
@@ -326,7 +358,7 @@ class NextTurn implements Guard, AttemptMark {
 
   find(): Outcome | undefined {
     const run = this.#environment.records.get('runs', this.#address.key(this.#id))?.header
-    return run?.sequence === this.#sequence && run.failure === undefined ? undefined : { result: '' }
+    return run?.sequence === this.job.run.sequence && run.failure === undefined ? undefined : { result: '' }
   }
 
   isMarked(): boolean {

@@ -275,13 +275,13 @@ export class ActorService implements Service<ActorRequest> {
 
   /** Whether a method, a step or a queued call waits for a run, while its deadline approaches. */
   get isAwaitingRun(): boolean {
-    if (this.#runs.exclusive.callees.length > 0) return true
+    if (this.#activations.callees.length > 0) return true
     return this.#runs.callees.length > 0 && !this.#activations.isIdle([])
   }
 
   /** Whether nothing is running, being delivered or due. */
   get isIdle(): boolean {
-    const callees = [...this.#runs.callees, ...this.#runs.exclusive.callees]
+    const callees = [...this.#runs.callees, ...this.#activations.callees]
     return this.#activations.isIdle(callees) && this.#scheduler.isIdle(this.#activations.backgroundJobs)
   }
 
@@ -381,8 +381,7 @@ export class ActorService implements Service<ActorRequest> {
 
   #queuedCallers(actor: ActorName, holder: string): WaitsReply | Promise<WaitsReply> {
     return loadAndRun(this.#environment.shard, () => {
-      const queuedCallers = this.#runs.exclusive.of(new ActorAddress(actor)).callersBehind(holder)
-      queuedCallers.push(...(this.#runs.holdOf(actor)?.callersBehind(holder) ?? []))
+      const queuedCallers = this.#runs.callersBehind(new ActorAddress(actor), holder)
       return { callees: [], callers: [], queuedCallers }
     })
   }

@@ -24,12 +24,11 @@ import type { Run, Step, Stored } from '../storage/records.ts'
 import { cancelChildren, tellParent } from './children.ts'
 import { addDeadLetter, retryDelayMs } from './dead-letters.ts'
 import type { Environment } from './environment.ts'
-import { isExclusiveRun } from './exclusive-queue.ts'
-import { wakeNextInQueue } from './exclusive-runs.ts'
 import { interruptions, OpenEntries, type StepFilter } from './open-entries.ts'
 import { addFinishedRun, deleteFinishedRuns, relist } from './run-index.ts'
 import { isCancelledEarly, isRefusing, phaseOf, type RunPhase, runAfter } from './run-states.ts'
 import { digestOfReads, refusalOfRetry } from './stale-retries.ts'
+import { kindOf, wakeNextInQueue } from './unfinished.ts'
 
 type NewRun = Pick<
   Run,
@@ -186,7 +185,7 @@ export class StoredRun {
   }
 
   get isExclusive(): boolean {
-    return isExclusiveRun(this.environment, this.address, this.header)
+    return kindOf(this.environment, this.address, this.header) === 'exclusive'
   }
 
   get cancellation(): OrbitError {
@@ -517,10 +516,8 @@ export class StoredRun {
     const isRemoved = this.#change === 'removed'
     const open = isRemoved ? [] : Array.from(this.entries.all.values(), ({ header }) => header)
     batch.afterWrite(() => {
-      const { wide, exclusive } = this.environment.runs
-      this.environment.runs.holdOf(address)?.onWritten(id, isRemoved ? undefined : this.header, open)
-      wide.onWritten(address, id, cached)
-      exclusive.find(address)?.onWritten(id, this.header, isRemoved)
+      this.environment.runs.onWritten(address, id, isRemoved ? undefined : this.header, open)
+      this.environment.runs.wide.onWritten(address, id, cached)
     })
     if (isRemoved) {
       if (this.#outcome !== undefined) addFinishedRun(this, this.#outcome)

@@ -531,8 +531,8 @@ export class ShardTurn implements TurnHost {
   async #startLast(checkpoint: Checkpoint, written: Advance): Promise<Advance | undefined> {
     const { shard, runs } = this.#environment
     const { mailbox, address } = this.#activation
-    if (mailbox.waiters.length === 0) await shard.commit()
-    if (mailbox.waiters.length === 0) return { ...written, isCommitted: true }
+    if (mailbox.contenders === 0) await shard.commit()
+    if (mailbox.contenders === 0) return { ...written, isCommitted: true }
     await loadAndRun(shard, () => {
       this.#enter()
       if (this.#attempt.isAborted) throw this.#ended

@@ -18,6 +18,7 @@ import { newestSequence } from './events.ts'
 import type { Guard, Job } from './job.ts'
 import { isCancelledWithoutEntry } from './run-states.ts'
 import { type Advance, StoredRun } from './stored-run.ts'
+import { assertTimely } from './trial.ts'
 import type { ShardTurn } from './turn.ts'
 
 /** Without a limit, a reminder that sets itself again would be traced forever. */
@@ -44,7 +45,7 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: ShardTurn | undef
   const recorded = (turn?.wasSuspended || turn?.isShared) && !guard?.isOwnWork ? guard?.find() : undefined
   if (recorded !== undefined) return resultOf(recorded)
   const isRead = state === undefined && effects === undefined && !deletesActor && !turn?.hasCalled
-  if (effects?.runs.length) attempt.activation.hold?.assertTimely(attempt, turn!, outcome)
+  if (effects?.runs.length) assertTimely(attempt, turn!, outcome)
   const batch = batchOf(environment, job)
   const run = job.run && StoredRun.find(environment, batch, attempt.activation.address, job.run.id)
   if (run !== undefined && isCancelledWithoutEntry(run.header)) throw run.cancellation
@@ -80,7 +81,7 @@ export function writeCheckpoint(
   const { guard } = job
   const recorded = guard?.isOwnWork && job.run === undefined ? undefined : guard?.find()
   if (recorded !== undefined) return new Parked(resultOf(recorded))
-  if (checkpoint.changes.effects?.runs.length) activation.hold?.assertTimely(attempt, turn, checkpoint.changes)
+  if (checkpoint.changes.effects?.runs.length) assertTimely(attempt, turn, checkpoint.changes)
   const batch = batchOf(environment, job)
   let run: StoredRun
   if (job.run !== undefined) run = StoredRun.find(environment, batch, address, runId)!
@@ -97,7 +98,7 @@ export function writeCheckpoint(
   }
   // Between its steps, a run moves to a new module, and lets its shard stop.
   const mustLeave = activation.owner.isDraining || (turn.checkpoints > 0 && turn.isOutdated)
-  const yields = mayYield && activation.mailbox.waiters.length > 0
+  const yields = mayYield && activation.mailbox.contenders > 0
   const tenure = job.run === undefined ? 'leaves' : mustLeave ? 'finishes' : yields ? 'yields' : 'stays'
   run.append(checkpoint)
   if (checkpoint.ends.some(({ outcome }) => 'error' in outcome)) run.repeatCalls(job.run!.lastCalls.keys)
