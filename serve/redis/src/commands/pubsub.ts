@@ -4,7 +4,7 @@ import { compileGlob } from '@orbitkv/bytes'
 import { type Receiver, type RemoteSubscribers, type SubscriptionKind, subscriptionCount } from '../core/channels.ts'
 import type { Call, CommandSpec } from '../core/command.ts'
 import { helpCommand } from '../core/help.ts'
-import { deliver } from '../core/messages.ts'
+import { deliver, notified } from '../core/messages.ts'
 import { isOnWorkerPort } from '../core/ports.ts'
 import type { Session } from '../core/session.ts'
 import type { Reply } from '../protocol/reply.ts'
@@ -129,7 +129,14 @@ export const pubsubCommands: readonly CommandSpec[] = [
     summary: 'Publishes a message and returns the number of receivers.',
     syntax: 'channel message',
     difference: 'A client receives its own message after the reply.',
-    run: (call) => publish(call, 'message', (name) => call.server.channels.receivers(name)),
+    run: (call) => {
+      const { server, session } = call
+      const slot = session.eventSlot
+      session.eventSlot = undefined
+      publish(call, 'message', (name) =>
+        slot === undefined ? server.channels.receivers(name) : notified(server, name, slot),
+      )
+    },
   },
   {
     ...pubsub,

@@ -106,6 +106,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
   deferred: Arguments | undefined
   retry: Session['retry']
   reportsLoads = false
+  eventSlot: number | undefined
   /** The unfinished rounds of server/load-ahead.ts. */
   loadRounds = 0
   lockWait: LockWait | undefined

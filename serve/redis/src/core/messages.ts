@@ -1,6 +1,7 @@
 /** Delivers pub/sub messages to subscribers, for PUBLISH and for keyspace notifications (notifications.ts). */
 
 import type { Receiver } from './channels.ts'
+import { isOnWorkerPort } from './ports.ts'
 import type { ServerView } from './view.ts'
 
 export interface Message {
@@ -9,6 +10,15 @@ export interface Message {
   /** The channel name as a latin1 string. */
   readonly channel: string
   readonly message: Uint8Array
+  /** For a keyspace notification, the slot of its key. */
+  readonly slot?: number
+}
+
+/** As in Redis Cluster, a worker's own port has only the notifications of the keys that the worker leads. */
+export function notified(server: ServerView, channel: string, slot: number): Receiver[] {
+  const receivers = server.channels.receivers(channel)
+  if (receivers.length === 0 || server.leadsSlot(slot)) return receivers
+  return receivers.filter(({ session }) => !isOnWorkerPort({ server, session }))
 }
 
 /** Sends a message after the current command's reply. */

@@ -3,7 +3,7 @@
 import type { Call } from './command.ts'
 
 /** Whether the client has come to this worker's own port, which cluster clients take for a node. */
-export function isOnWorkerPort({ server, session }: Call): boolean {
+export function isOnWorkerPort({ server, session }: Pick<Call, 'server' | 'session'>): boolean {
   return server.hasOwnPort && session.local.port === server.address.port
 }
 

@@ -78,6 +78,8 @@ export interface Session extends ReplyOwner {
   readonly requestBytes: number
   /** On a lane, whether its worker wants to hear when a command waits for the disk. */
   reportsLoads: boolean
+  /** On a lane, says that the next PUBLISH is the notification of a key in this slot. */
+  eventSlot?: number | undefined
   /** Runs no further command until the server releases the client. */
   block(): void
   /** Sends the pending replies, then closes. */

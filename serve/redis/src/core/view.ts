@@ -129,6 +129,7 @@ export interface ServerView {
   readonly remoteSubscribers: RemoteSubscribers | undefined
   /** Whether `sendToOtherWorkers` delivers to this worker's subscribers too, in the order that all servers share. */
   readonly ordersMessages: boolean
+  leadsSlot(slot: number): boolean
   /** Forwards a message to the other workers, for delivery to their subscribers. */
   sendToOtherWorkers(message: Message): void
   /** Tells the other servers that this one has more or fewer monitors. The session's reply waits until they know. */

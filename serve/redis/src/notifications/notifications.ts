@@ -8,13 +8,14 @@
  * failed command or an unwritten transaction are never sent.
  */
 
+import { slotOf } from '@orbitkv/routing'
 import type { Clock, Log } from '@orbitkv/runtime'
 import type { Owner, WatchEvent } from '@orbitkv/store'
 import { usesOf } from '../access/key-uses.ts'
 import { redisKeyspace } from '../collections/keyspaces.ts'
 import type { Call, Command } from '../core/command.ts'
 import type { Databases } from '../core/databases.ts'
-import { deliverNow } from '../core/messages.ts'
+import { deliverNow, notified } from '../core/messages.ts'
 import { isLeftOver } from '../core/shard.ts'
 import type { ServerView } from '../core/view.ts'
 import { type EventClass, readClasses, writeClasses, wrongClass } from '../protocol/event-classes.ts'
@@ -173,11 +174,12 @@ export class Notifications {
       ['K', `__keyspace@${database}__:${keyText}`, Buffer.from(name)],
       ['E', `__keyevent@${database}__:${name}`, key],
     ]
+    const slot = slotOf(key, 0, key.length)
     for (const [letter, channel, message] of about) {
       if (!this.#classes.has(letter)) continue
-      const receivers = server.ordersMessages ? [] : server.channels.receivers(channel)
+      const receivers = server.ordersMessages ? [] : notified(server, channel, slot)
       if (receivers.length > 0) deliverNow(server, receivers, { kind: 'message', channel, message })
-      server.sendToOtherWorkers({ kind: 'message', channel, message })
+      server.sendToOtherWorkers({ kind: 'message', channel, message, slot })
     }
   }
 

@@ -402,15 +402,24 @@ export class Server implements RedisServer, ServerView {
     return this.#turns.router?.messages.isOn === true
   }
 
-  sendToOtherWorkers({ kind, channel, message }: Message): void {
+  leadsSlot(slot: number): boolean {
+    return this.#turns.router?.leadsSlot(slot) ?? true
+  }
+
+  sendToOtherWorkers({ kind, channel, message, slot }: Message): void {
     const { router, isGated, shard, limits, call } = this.#turns
     if (router === undefined) return
     const words = [kind === 'smessage' ? 'SPUBLISH' : 'PUBLISH', channel, latin1(message, 0, message.length)]
     router.lanes.backlog.notePublisher(call.session)
-    const send = (): void => router.lanes.broadcast((lane) => lane.sendWords(words, discardReply))
+    const mark = slot === undefined ? undefined : [laneCommand, 'EVENT', String(slot)]
+    const send = (): void =>
+      router.lanes.broadcast((lane) => {
+        if (mark !== undefined) lane.sendWords(mark, discardReply)
+        lane.sendWords(words, discardReply)
+      })
     if (isOn(limits, 'orderedEffects')) {
       if (!isGated) this.gate.hold(call.session as Client, noStore, 'quorum')
-      this.gate.beforeReplies(isGated ? shard.owner : noStore, () => router.messages.publish(words))
+      this.gate.beforeReplies(isGated ? shard.owner : noStore, () => router.messages.publish(words, mark))
     } else if (isGated) this.gate.afterCommit(shard.owner, send)
     else send()
   }

@@ -119,7 +119,8 @@ export class FanOut {
     const words = wordsOf(args)
     const events = words.findIndex((word, i) => i % 2 === 0 && word.toLowerCase() === 'notify-keyspace-events')
     const setsEvents = fullName === 'config|set' && events > 0
-    if (group !== 'pubsub' && !setsEvents && !(name === 'info' && isOnWorkerPort(call))) return false
+    const isOfWorker = name === 'info' || fullName === 'client|list'
+    if (group !== 'pubsub' && !setsEvents && !(isOfWorker && isOnWorkerPort(call))) return false
     if (this.#forwarder.defersUntilIdle(client, args)) return true
     const sink = this.#forwarder.reserveAndBlock(client)
     const merge = mergerOf(kind, call)

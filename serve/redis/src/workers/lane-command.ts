@@ -47,6 +47,9 @@ export function runLaneCommand({ arguments: args, owner, reply, server, session 
     for (let index = 2; index + 1 < args.count; index += 2)
       server.inheritedScans.add([Number(args.text(index)), args.copy(index + 1)])
     reply.ok()
+  } else if (args.count === 3 && args.is(1, 'EVENT')) {
+    session.eventSlot = Number(args.text(2))
+    reply.ok()
   } else if (args.count === 3 && args.is(1, 'SCRIPT')) {
     server.scripts.keep(args.copy(2))
     reply.ok()

@@ -18,7 +18,11 @@ export class MessageOrder {
   readonly #options: LanesOptions
   readonly #messages: Relays
   readonly #turns: Relays
-  readonly #queue: { readonly words: Words; readonly done: (replies: Replies) => void }[] = []
+  readonly #queue: {
+    readonly words: Words
+    readonly mark: Words | undefined
+    readonly done: (replies: Replies) => void
+  }[] = []
   readonly #turnEnds = new WeakMap<Session, () => void>()
   #queuedBytes = 0
   #isSending = false
@@ -40,9 +44,9 @@ export class MessageOrder {
   }
 
   /** Resolves once every server has queued the message for its subscribers, or is late. */
-  publish(words: Words): Promise<Replies> {
+  publish(words: Words, mark?: Words): Promise<Replies> {
     return new Promise((done) => {
-      this.#queue.push({ words, done })
+      this.#queue.push({ words, mark, done })
       this.#queuedBytes += words[1].length + words[2].length + messageOverheadBytes
       if (this.#queuedBytes > backlogBytesMax / 2) void this.#flush()
       else if (!this.#isSending) void this.#sendInTurns()
@@ -80,7 +84,7 @@ export class MessageOrder {
     const servers = this.#options.placement.servers()
     const batch = this.#queue.splice(0)
     this.#queuedBytes = 0
-    const replies = batch.map(({ words }) => this.#messages.send(servers, words))
+    const replies = batch.map(({ words, mark }) => this.#messages.send(servers, words, mark))
     if (batch.length > 0) await this.#messages.taken(replies.at(-1)!)
     for (const [i, { done }] of batch.entries()) done(replies[i])
   }

@@ -31,8 +31,9 @@ export class Relays {
     this.#greeting = greeting
   }
 
-  send(servers: readonly number[], words: Words): Replies {
-    return new Map(this.#lanes.isClosed ? [] : servers.map((server) => [server, this.#ask(server, words)]))
+  /** `mark` goes ahead of the command, and its reply is dropped. */
+  send(servers: readonly number[], words: Words, mark?: Words): Replies {
+    return new Map(this.#lanes.isClosed ? [] : servers.map((server) => [server, this.#ask(server, words, mark)]))
   }
 
   /** Resolves once each server has replied, failed or is late. */
@@ -46,7 +47,7 @@ export class Relays {
     for (const server of missing) this.late.add(server)
   }
 
-  #ask(server: number, words: Words): Promise<Uint8Array | undefined> {
+  #ask(server: number, words: Words, mark?: Words): Promise<Uint8Array | undefined> {
     let lane = this.#open.get(server)
     if (lane !== undefined && !this.#lanes.backlog.admits(lane, backlogBytesMax)) lane.close()
     if (lane === undefined || lane.isClosed) {
@@ -54,6 +55,7 @@ export class Relays {
       this.#open.set(server, lane)
       for (const first of this.#greeting()) lane.sendWords(first, discardReply)
     }
+    if (mark !== undefined) lane.sendWords(mark, discardReply)
     return new Promise((resolve) => {
       const feed = (reply: Uint8Array): void => {
         this.late.delete(server)

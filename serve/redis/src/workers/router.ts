@@ -111,6 +111,10 @@ export class Router implements CommandRouter {
     return this.#blocked.count
   }
 
+  leadsSlot(slot: number): boolean {
+    return this.#options.shards.get(this.#placement.slots.shardOfSlot(slot))?.isLeader === true
+  }
+
   tryForward(command: Command, call: ClientCall): boolean {
     const client = call.session
     const { lockWait } = client
