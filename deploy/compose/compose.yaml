@@ -19,6 +19,7 @@ x-node: &node
 
 x-environment: &environment
   ORBIT_REDIS_REQUIREPASS: ${PASSWORD:?set PASSWORD for clients and the console}
+  ORBIT_REDIS_PREVIOUS_REQUIREPASS: ${PREVIOUS_PASSWORD:-}
   ORBIT_CLUSTER_SECRET: ${CLUSTER_SECRET:?set CLUSTER_SECRET to at least 16 characters}
   ORBIT_CLUSTER_COORDINATOR: http://etcd:2379
   ORBIT_CLUSTER_COORDINATOR_USER: root
@@ -26,7 +27,7 @@ x-environment: &environment
   ORBIT_CLUSTER_SIZE: "3"
   ORBIT_CLUSTER_HOST: 0.0.0.0
   ORBIT_CLUSTER_PEERS: node-1:7390,node-2:7390,node-3:7390
-  # /backups, which the nodes share, or the URL of a bucket.
+  # /backups, which the nodes share, the URL of a bucket, or `off`.
   ORBIT_BACKUP_TARGET: ${BACKUP_TARGET:-}
 
 services:

@@ -1,4 +1,4 @@
-/** A server starts only if its backup target would take its backups, or cannot be asked. */
+/** A server does not start if its backup target shows that its data may be stale. */
 
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
@@ -11,7 +11,7 @@ import { eventually } from '../support/wait.ts'
 preferThisProcess()
 
 for (const workers of ['1', '2']) {
-  test(`with ${workers} workers, a wrong key, a rehearsal and an old copy do not start, and the remedies work`, async (t) => {
+  test(`with ${workers} workers, a rehearsal and an old copy do not start, a wrong key warns, and the remedies work`, async (t) => {
     const folder = temporaryFolder(t).path
     const env = { ORBIT_BACKUP_TARGET: `${folder}/backups`, ORBIT_BACKUP_KEY: 'ab'.repeat(32) }
     const run = (line: string) => orbitOk(line.split(' '), { folder, env })
@@ -30,10 +30,11 @@ for (const workers of ['1', '2']) {
     await run('backup --data data')
     await run('restore --data rehearsal')
     const before = fs.globSync(`${folder}/backups/**`)
-    await assert.rejects(start('data', { ORBIT_BACKUP_KEY: '' }), /backup\.other_key/)
+    const keyless = await start('data', { ORBIT_BACKUP_KEY: '' })
+    await keyless.run.says(/backup\.(other|needs)_key.*backups-failing/s, 'output').finally(() => keyless.stop())
     await assert.rejects(start('rehearsal'), /backup\.not_owner/)
     await assert.rejects(start('copy'), /backup\.behind/)
-    if (workers === '1') assert.deepEqual(fs.globSync(`${folder}/backups/**`), before)
+    assert.deepEqual(fs.globSync(`${folder}/backups/**`), before)
     await run('restore --data heir --take-over')
     assert.equal((await run('get a --data heir')).stdout, 'new')
     await write('heir', 'heir')

@@ -2,6 +2,7 @@
 
 import { day, hasCode, OrbitError, second } from '@orbitkv/base'
 import { backUpAll, chainsMinOf, keepFromIn, pickSet, pruneSet } from '@orbitkv/restore'
+import { snapshotDisk } from '@orbitkv/simulation'
 import { backUp } from './backups.ts'
 import type { Life } from './life.ts'
 import { Violation } from './model.ts'
@@ -14,6 +15,7 @@ export const intrusions: Readonly<Record<string, (life: Life) => Promise<unknown
   'rehearse a restore': rehearseRestore,
   'start a cluster without its volumes': (life) => settle(life).then(() => assertRefused(life, life.addSite())),
   'start a node with a wrong key': useWrongKey,
+  'start a copy of the stopped cluster': startCopy,
   'prune under a wrong clock': pruneAhead,
   'cut an object short': cutObject,
 }
@@ -25,23 +27,69 @@ async function rehearseRestore(life: Life): Promise<void> {
   if (await restoreBeside(life, site)) await assertRefused(life, site)
 }
 
-/** The site's scheduled and requested backups must write nothing. It is switched off afterwards. */
-async function assertRefused(life: Life, site: Site): Promise<void> {
+async function untilRefused(life: Life, site: Site, code: string): Promise<void> {
   const isRefused = async (): Promise<boolean> => {
     try {
-      await site.anyNode().request((router) => backUpAll(router, site.serviceShards, { id: 'trial', kind: 'full' }))
+      await site
+        .anyNode()
+        .request((router) => backUpAll(router, site.serviceShards, { id: `trial ${life.clock.now()}`, kind: 'full' }))
     } catch (error) {
       if (!(error instanceof OrbitError)) throw error
-      return hasCode(error, 'backup.not_owner')
+      return hasCode(error, code)
     }
     throw new Violation('wrong backup', `${site.name} has backed up to the target of ${life.primary.name}`)
   }
   if (!(await life.until(isRefused))) throw new Violation('no way back', `nothing says why ${site.name} has no backups`)
   await life.clock.sleep(backupSettings.archiveEvery + second)
+}
+
+/** The site's scheduled and requested backups must write nothing. It is switched off afterwards. */
+async function assertRefused(life: Life, site: Site): Promise<void> {
+  await untilRefused(life, site, 'backup.not_owner')
   for (const machine of site.cluster.machines) site.switchOff(machine)
   const written = [...life.bucket.objects.keys()].find((key) => key.includes(site.id))
   if (written !== undefined) throw new Violation('wrong backup', `${site.name} has written ${written}`)
   life.count('other clusters refused')
+}
+
+/** The machines and their coordinator are copied. The cluster goes on, and is stopped again while the copy runs as staging. */
+async function startCopy(life: Life): Promise<void> {
+  await settle(life, { isFinal: true })
+  const { primary: site, clients, bucket } = life
+  const { machines } = site
+  const start = (): void => machines.forEach((machine) => void site.switchOn(machine))
+  const stopAndCopy = async (): Promise<() => void> => {
+    await clients.stop()
+    await life.untilFaultEnds()
+    for (const machine of machines) await machine.stop()
+    const parts = [...machines.map(snapshotDisk), site.cluster.coordinator.snapshot()]
+    return () => parts.forEach((putBack) => void putBack())
+  }
+  if (life.standby !== undefined) return
+  const putCopy = await stopAndCopy()
+  start()
+  await settle(life, { isFinal: true })
+  await backUp(life)
+  await settle(life, { isFinal: true })
+  // A fault may have called for another cluster or other machines, of which there are no copies.
+  if (life.primary !== site || site.machines.map(({ name }) => name).join() !== machines.map(({ name }) => name).join())
+    return
+  const putOriginal = await stopAndCopy()
+  await life.clock.sleep(second)
+  const before = new Map(bucket.objects)
+  putCopy()
+  site.copyNumber = 1
+  start()
+  await untilRefused(life, site, 'backup.cluster_behind')
+  for (const machine of machines) await machine.stop()
+  const written = [...bucket.objects].find(([key, body]) => before.get(key) !== body)
+  if (written !== undefined) throw new Violation('wrong backup', `the copy has written ${written[0]}`)
+  life.count('copies refused')
+  putOriginal()
+  site.copyNumber = 0
+  start()
+  await settle(life)
+  await backUp(life)
 }
 
 async function useWrongKey(life: Life): Promise<void> {

@@ -5,11 +5,14 @@ import { ClusterClient, type ClusterNode, type NodeOptions } from '@orbitkv/clus
 import { clusterPath } from '@orbitkv/cluster/directory'
 import { Region } from '@orbitkv/regions'
 import {
+  assertClusterNotBehind,
   BackupService,
   BackupTarget,
   backupServiceName,
   type ClusterRestoreOptions,
+  oldCopyService,
   shardBackups,
+  TargetClaim,
   unarchivedLogService,
 } from '@orbitkv/restore'
 import { routingErrors, SlotMap, shardName } from '@orbitkv/routing'
@@ -94,6 +97,8 @@ export class Site {
   /** When a forced recovery last announced a loss. */
   recoveredAt = 0
   emptiedAt = 0
+  /** It is not 0 while copies of its disks run in place of the machines. */
+  copyNumber = 0
   /** The earliest time from which its restore has announced that it leaves writes out. */
   droppedFrom: number = Number.POSITIVE_INFINITY
   /** The time before which the schedule must have archived every write (oracle.ts). */
@@ -249,12 +254,17 @@ export class Site {
     const key = options.nodeId === this.withWrongKey?.name ? new Uint8Array(32) : undefined
     const target = this.backupTarget(process, key)
     const { keep, fullEvery } = backupSettings
-    const claim = () => target.ownership.claim(node.id, { keep, fullEvery })
     const { random } = this.#options.world
     const archiveEvery = backupSettings.archiveEvery * random.pick([0.6, 1])
     const bytesPerSecond = random.pick([0, 0, 32 * KiB])
+    const { hasOwner } = this.#options.bucket
+    const directoryOf = (shard: number): string => (this.serviceShards.includes(shard) ? 'etcd' : shardName(shard))
+    const writer = { disk: process.disk, directory: options.path, intervalMs: archiveEvery }
+    // The directory has its id once the node has joined.
+    const joined = Promise.withResolvers<TargetClaim>()
+    const claim = async () => (await joined.promise).claim()
     const start = (shard: Shard): BackupService => {
-      const directory = this.serviceShards.includes(shard.id) ? 'etcd' : shardName(shard.id)
+      const directory = directoryOf(shard.id)
       const tell = (level: string, text: string, fields: unknown): void => {
         if (level === 'warn') options.report('warn', text, { reason: String(fields) })
       }
@@ -270,7 +280,7 @@ export class Site {
         },
         disk: process.disk,
         logger: { log: tell, tell },
-        ...(this.#options.bucket.hasOwner && { claim }),
+        ...(hasOwner && { claim }),
         member: async (storeId) => ({
           set: node.id,
           shard: shard.id,
@@ -284,12 +294,27 @@ export class Site {
       const place = id === 0 ? {} : { shard: id }
       host.register({ name: backupServiceName(id), ...place, start })
       host.register(unarchivedLogService(id, () => backupSettings, target))
+      if (hasOwner)
+        host.register(oldCopyService(id, target, (shard) => ({ set: node.id, shard, directory: directoryOf(shard) })))
     }
     const region = new Region(node, { ...options, primary: this.#options.primary?.addresses ?? [] })
     return {
       join: () => region.join(),
       start: () => {
         region.start()
+        if (hasOwner && options.backups !== undefined) {
+          const { directory } = node.client.metadata.get('nodes', options.nodeId)!
+          const own = new TargetClaim({
+            target,
+            clock: process,
+            writer: { ...writer, node: directory, place: `${this.name} ${options.nodeId} ${this.copyNumber}` },
+            owner: async () => node.id,
+            policy: { keep, fullEvery },
+            assertCurrent: () => assertClusterNotBehind(host.router, this.serviceShards),
+          })
+          own.keepAlive(() => host.shards)
+          joined.resolve(own)
+        }
         if (this.id === '') this.slots = node.slots
         this.id = node.id
         this.#started.add(node)

@@ -99,7 +99,7 @@ test('a certificate that names no user has no rights, and an authority that expi
 
 test('a failing audit log, a lost backup target and a new store beside old backups', async (t) => {
   const env = { ORBIT_ACCESS_AUDIT_FILE: 'logs/audit.log', ORBIT_BACKUP_TARGET: 'backups' }
-  const { folder, serve, write, notes } = place(t, env)
+  const { folder, serve, notes } = place(t, env)
   mkdirSync(join(folder, 'logs'))
   let server = await serve()
   assert.deepEqual(await server.raised(), [])
@@ -127,10 +127,13 @@ test('a failing audit log, a lost backup target and a new store beside old backu
 
   env.ORBIT_BACKUP_TARGET = ''
   await assert.rejects(serve('--workers=2'), /cli\.not_sharded/)
-  await assert.rejects(serve(), /backup\.target is no longer set/)
-  write('orbit.toml', '[backup]\ntarget = ""\n')
+  server = await serve()
+  await server.warnsOf('backups-failing')
+  await server.stop()
+  assert.match(await notes(), /backup\.target is no longer set/)
+  env.ORBIT_BACKUP_TARGET = 'off'
   await (await serve()).stop()
-  write('orbit.toml', '')
+  env.ORBIT_BACKUP_TARGET = ''
   assert.equal(await notes(), '')
 })
 

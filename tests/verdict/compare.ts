@@ -14,7 +14,7 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Random } from '@orbitkv/base'
-import { schemas } from '@orbitkv/node'
+import { schemas, startRefusals } from '@orbitkv/node'
 import { Redis } from 'ioredis'
 import { onPath } from '../../tools/debian.mjs'
 import { type Listeners, orbit, parseDocument, preferThisProcess, Run } from '../support/orbit.ts'
@@ -46,6 +46,8 @@ const etcd = onPath('etcd') ? await startEtcd() : undefined
 const otherPorts = listeningPorts()
 const counts = { setups: 0, refused: 0, restarts: 0, refusedRestarts: 0, ports: 0, failed: 0 }
 
+const listed: string[] = Object.values(startRefusals).flat()
+
 async function startEtcd(): Promise<TestProcess> {
   const urls = [`--listen-client-urls=${coordinator}`, `--advertise-client-urls=${coordinator}`]
   const process = new TestProcess(['etcd', '--data-dir=etcd', '--listen-peer-urls=http://127.0.0.1:2480', ...urls], {
@@ -72,16 +74,18 @@ async function start(setup: Setup, verdict: Verdict, runs: Run[]): Promise<Start
   runs.push(run)
   const line = await run.says(/^\{"(?!error).*\n/).catch(() => undefined)
   assert.equal(verdict.starts, line !== undefined, `the verdict on the start is wrong: ${run.output}`)
-  if (line === undefined) return undefined
+  if (line === undefined) {
+    const [, code] = /"code":"([\w.]+)"/.exec((await run.finished).stdout + run.stderr) ?? []
+    assert.ok(listed.includes(code) || listed.includes(code?.split('.')[0]), `${code} is no listed refusal`)
+    return undefined
+  }
   const listeners: Listeners = JSON.parse(line[0])
   // A server runs without its metrics if another listener has their default port.
   const doors = verdict.ports.filter(({ listener }) => listener !== 'metrics' || listeners.metrics !== null)
   const expected = [...new Set([...otherPorts, ...doors.map(({ port }) => port)])].sort((a, b) => a - b)
   assert.deepEqual(listeningPorts(), expected)
   for (const door of doors.filter(({ listener }) => listener !== 'peers')) {
-    const isClosed =
-      setup.storedDefault !== undefined && !('redis.acl_file' in setup.settings) && door.listener !== 'metrics'
-    assert.deepEqual(await tryDoor(door, certificates), isClosed ? { ...door, withoutLogin: 'nobody' } : door)
+    assert.deepEqual(await tryDoor(door, certificates), door)
     counts.ports++
   }
   const { host, port, tls } = doors.find(({ listener }) => listener.startsWith('redis'))!

@@ -88,14 +88,12 @@ test('the check counts every user without a password, and refuses two declaratio
 })
 
 test('a store that has had a password stays closed without the setting, until a line opens it', async (t) => {
-  const { serve, write } = place(t)
+  const { run, serve, write } = place(t)
   write('orbit.toml', 'redis.requirepass = "secret"')
   await (await serve({ password: 'secret' })).stop('SIGKILL')
   write('orbit.toml', '')
-  const closed = await serve({ enableReadyCheck: false })
-  await closed.run.says(/no user can log in/, 'stderr')
-  await assert.rejects(closed.redis.get('key'), /NOAUTH/)
-  await closed.stop()
+  assert.match((await run('config check')).stdout, /^error .*no user could log in/m)
+  await assert.rejects(serve(), /cli\.no_login/)
   write('orbit.toml', 'redis.acl_file = "users.acl"')
   write('users.acl', 'user default on nopass ~* +@all')
   assert.equal(await (await serve()).redis.get('key'), null)

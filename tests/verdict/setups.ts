@@ -34,7 +34,7 @@ export class Setup {
   readonly settings: Settings = {}
   /** What was done besides the settings, for the message of a failure. */
   readonly story: string[] = []
-  /** The password of the stored default user, or `off`. The check does not read the store, and so takes that user for open. */
+  /** The password of the stored default user, or `off`. */
   storedDefault: string | undefined
   readonly #random: Random
   readonly #certificates: Certificates
@@ -127,6 +127,12 @@ export class Setup {
       set('server.workers', random.between(2, 3)),
       set('server.shards', random.between(1, 3)),
       set('server.wrokers', 2),
+      set('backup.target', random.pick(['backups', 'other-backups', 'off', 's3://Not_A_Bucket'])),
+      () => {
+        this.write('backup.key', 'ab'.repeat(32))
+        settings['backup.key_file'] = 'backup.key'
+      },
+      () => delete settings['backup.target'],
       set('redis.port', 65_535),
       set('persistence.backend', random.pick(['lsm_tree', 'mmap'])),
       set('persistence.mmap.create_if_missing', false),
@@ -156,6 +162,22 @@ export class Setup {
     this.write('orbit.toml', lines.join(''))
   }
 
+  /** Backs the store up, and then perhaps puts something else in its place. */
+  async #prepareTarget(): Promise<void> {
+    const { folder } = this
+    const run = (line: string) => orbitOk(line.split(' '), { folder })
+    const kind = this.#random.pick(['none', 'own', 'own', 'old copy', 'restored', 'lost'])
+    this.story.push(`target: ${kind}`)
+    if (kind === 'none') return
+    this.settings['backup.target'] = 'backups'
+    if (kind === 'old copy') fs.cpSync(join(folder, 'data'), join(folder, 'copy'), { recursive: true })
+    await run('put key newer')
+    await run('backup --to backups')
+    if (kind !== 'own') fs.rmSync(join(folder, 'data'), { recursive: true })
+    if (kind === 'old copy') fs.renameSync(join(folder, 'copy'), join(folder, 'data'))
+    if (kind === 'restored') await run('restore --from backups')
+  }
+
   async #prepareDirectory(): Promise<void> {
     const random = this.#random
     const { folder } = this
@@ -171,7 +193,7 @@ export class Setup {
     const env = kind === 'lsm_tree' ? { ORBIT_PERSISTENCE_BACKEND: kind } : {}
     await orbitOk(['put', 'key', 'value', '--data', kind === 'sharded' ? 'whole' : 'data'], { folder, env })
     if (kind === 'sharded') await orbitOk(['convert', '--data', 'whole', '--shards', '2', '--into', 'data'], { folder })
-    if (!flaw) return
+    if (!flaw) return this.#prepareTarget()
     if (kind === 'sharded' && random.chance(2)) fs.rmSync(join(data, 'shard-001'), { recursive: true })
     else if (random.chance(2)) fs.rmSync(join(data, kind === 'sharded' ? 'shards.json' : 'orbit.json'))
     else fs.writeFileSync(join(data, kind === 'sharded' ? 'shards.json' : 'orbit.json'), '{')

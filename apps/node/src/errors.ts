@@ -53,7 +53,7 @@ export const cliErrors = defineErrors('cli', {
   },
   backups_off: {
     retry: 'no',
-    text: 'this store was backed up to {target}, but backup.target is no longer set; set it, or, to do without backups, set it to "" in the configuration file',
+    text: 'this store was backed up to {target}, but backup.target is no longer set; set it again or, to do without backups, set it to "off", as in ORBIT_BACKUP_TARGET=off',
   },
   private_tmp: {
     retry: 'no',
@@ -62,6 +62,14 @@ export const cliErrors = defineErrors('cli', {
   store_elsewhere: {
     retry: 'no',
     text: 'there is no store in {path}, but {evidence}; {remedy}, or pass --new once to start empty',
+  },
+  target_unread: {
+    retry: 'later',
+    text: 'there is no store in {path}, and {target} may hold its backups, but cannot be read ({reason}); start again once it can, or pass --new once to start empty',
+  },
+  no_login: {
+    retry: 'no',
+    text: 'no user could log in, because this store has had a password or an ACL file, and no user is on; set redis.requirepass or redis.acl_file. To admit everybody, list "user default on nopass ~* &* +@all" in that file',
   },
   target_taken: {
     retry: 'no',

@@ -13,7 +13,9 @@ import type { S3Config } from '@orbitkv/objects'
 import {
   type Clock,
   type Disk,
+  isRealDisk,
   type OwnedDirectory,
+  placeOf,
   realClock,
   realDisk,
   realRandomUint32,
@@ -80,7 +82,7 @@ export interface RestoreOptions extends RepositoryOptions {
   readonly storeId?: string
   /**
    * Makes the restored store the owner of the repository, so that it can back up to it. The backups of the original are then
-   * refused. Leave it out for a rehearsal. Default: false.
+   * refused. Leave it out for a rehearsal. It fails with `backup.owner_alive` while a server backs up there. Default: false.
    */
   readonly takeOver?: boolean
   /** The disk and clock to use instead of the real ones. */
@@ -112,9 +114,10 @@ export async function restore(source: string, path: string, options: RestoreOpti
     { disk, clock },
     { isPatient: true, onWithheld: (...found) => withheld.add(...found) },
   )
-  const { restore: restoreBackup, Ownership, WithheldObjects } = await import('@orbitkv/backup')
+  const { restore: restoreBackup, assertOwnerStopped, Ownership, WithheldObjects } = await import('@orbitkv/backup')
   const withheld = new WithheldObjects()
   try {
+    if (takeOver) await assertOwnerStopped(repository, clock)
     const report = await restoreBackup({
       vault: repository,
       disk,
@@ -192,14 +195,18 @@ export class EmbeddedStore extends EngineStore implements Store {
     const closing = this.#closing.signal
     const repository = await openRepository(target, options, { disk: this.#targetDisk, clock })
     try {
-      const { backUp, Ownership } = await import('@orbitkv/backup')
+      const { backUp, Ownership, SignOfLife } = await import('@orbitkv/backup')
+      const writer = { disk, directory: this.#location, place: isRealDisk(disk) ? placeOf(this.#location) : '' }
       const { manifest, because } = await backUp(this, {
         vault: repository,
         disk,
         clock,
         kind,
         marksStore: true,
-        claim: (storeId) => new Ownership(repository, clock).claim(storeId),
+        async claim(storeId) {
+          await new SignOfLife(repository, clock, writer).check(storeId)
+          await new Ownership(repository, clock).claim(storeId)
+        },
         settings: readSettingsRecord(disk, this.#location)?.options,
         bytesPerSecond,
         signal: signal === undefined ? closing : AbortSignal.any([signal, closing]),

@@ -1,12 +1,14 @@
 /** A backup target: its top level, and a directory for each shard. */
 
 import { BackupRepository, type BackupRepositoryOptions, Ownership } from '@orbitkv/backup'
-import { FolderObjects, type ObjectStore, ThreadedFolder } from '@orbitkv/objects'
+import { FolderObjects, type ObjectStore, type RequestOptions, ThreadedFolder } from '@orbitkv/objects'
 import type { Disk } from '@orbitkv/runtime'
 
 export interface BackupTargetOptions extends Omit<BackupRepositoryOptions, 'objects'> {
   /** The disk of a target that is a folder. */
   readonly disk: Disk
+  /** Aborts every request that has no signal of its own. */
+  readonly signal?: AbortSignal | undefined
 }
 
 export class BackupTarget {
@@ -15,13 +17,15 @@ export class BackupTarget {
   /** Why this node's backups may not be restorable, in words. */
   problem: string | undefined
   readonly #target: string
+  readonly #objects: ObjectStore
   readonly #options: BackupTargetOptions
 
   /** `objects` is the open store of the path or URL `target`. */
   constructor(target: string, objects: ObjectStore, options: BackupTargetOptions) {
     this.#target = target
     this.#options = options
-    this.top = new BackupRepository({ ...options, objects })
+    this.#objects = objects
+    this.top = this.#repository(objects)
     this.ownership = new Ownership(this.top, options.clock, (directory) => this.at(directory))
   }
 
@@ -36,33 +40,37 @@ export class BackupTarget {
   at(directory: string): BackupRepository {
     if (directory === '') return this.top
     // Each local directory has its own lock, so that shards do not block each other.
-    if (this.top.objects instanceof ThreadedFolder)
-      return new BackupRepository({ ...this.#options, objects: this.top.objects.at(directory) })
-    const objects =
-      this.top.objects instanceof FolderObjects
-        ? new FolderObjects(`${this.#target}/${directory}`, this.#options)
-        : underPrefix(this.top.objects, directory)
-    return new BackupRepository({ ...this.#options, objects })
+    if (this.#objects instanceof ThreadedFolder) return this.#repository(this.#objects.at(directory))
+    if (this.#objects instanceof FolderObjects)
+      return this.#repository(new FolderObjects(`${this.#target}/${directory}`, this.#options))
+    return this.#repository(this.#objects, `${directory}/`)
   }
 
   close(): void {
-    this.top.objects.close()
+    this.#objects.close()
+  }
+
+  #repository(objects: ObjectStore, prefix = ''): BackupRepository {
+    const { signal } = this.#options
+    const isPlain = prefix === '' && signal === undefined
+    return new BackupRepository({ ...this.#options, objects: isPlain ? objects : viewOf(objects, prefix, signal) })
   }
 }
 
-function underPrefix(objects: ObjectStore, directory: string): ObjectStore {
-  const prefix = `${directory}/`
+function viewOf(objects: ObjectStore, prefix: string, signal: AbortSignal | undefined): ObjectStore {
+  const until = <Options extends RequestOptions>(options?: Options): Options =>
+    ({ ...options, signal: options?.signal ?? signal }) as Options
   return {
-    where: `${prefix} of ${objects.where}`,
-    put: (key, ...rest) => objects.put(prefix + key, ...rest),
-    get: (key, ...rest) => objects.get(prefix + key, ...rest),
-    getRange: (key, ...rest) => objects.getRange(prefix + key, ...rest),
-    head: (key, ...rest) => objects.head(prefix + key, ...rest),
-    delete: (key, ...rest) => objects.delete(prefix + key, ...rest),
-    sweep: (key, ...rest) => objects.sweep(prefix + key, ...rest),
+    where: prefix === '' ? objects.where : `${prefix} of ${objects.where}`,
+    put: (key, body, options) => objects.put(prefix + key, body, until(options)),
+    get: (key, options) => objects.get(prefix + key, until(options)),
+    getRange: (key, start, end, options) => objects.getRange(prefix + key, start, end, until(options)),
+    head: (key, options) => objects.head(prefix + key, until(options)),
+    delete: (key, options) => objects.delete(prefix + key, until(options)),
+    sweep: (key, options) => objects.sweep(prefix + key, until(options)),
     async *list(start, options = {}) {
       const sizes = options.sizes && new Map<string, number>()
-      for await (const key of objects.list(prefix + start, { ...options, sizes })) yield key.slice(prefix.length)
+      for await (const key of objects.list(prefix + start, until({ ...options, sizes }))) yield key.slice(prefix.length)
       for (const [key, bytes] of sizes ?? []) options.sizes?.set(key.slice(prefix.length), bytes)
     },
     close: () => {},

@@ -51,6 +51,31 @@ export async function verifySet(
   archivedBy: number = Number.POSITIVE_INFINITY,
   lagMs?: number,
 ): Promise<SetReport> {
+  const { reports, faults } = await verifyStores(repository, set, startProgress)
+  const missing = [...expectedDirectories(set)].filter((name) => reports.every(({ directory }) => directory !== name))
+  for (const name of missing)
+    faults.push({ object: name || set.id, file: '', problem: 'there is no backup of this shard' })
+  if (faults.length > 0) return { reports, faults, points: [] }
+  try {
+    const { points, losses, warnings, newestTime } = await planNewest(repository, set)
+    const dueBy = lagMs === undefined ? archivedBy : Math.min(archivedBy, newestTime - lagMs)
+    // A shard that a restore would leave out altogether gets no such allowance.
+    const overdue = losses.filter(
+      ({ shard, since }) => since < (points.some((point) => point.shard === shard) ? dueBy : archivedBy),
+    )
+    return { reports, faults: overdue.map((loss) => dropFault(loss, points)), points, losses, warnings }
+  } catch (error) {
+    if (!(error instanceof OrbitError) || !error.code.startsWith('backup.')) throw error
+    return { reports, faults: [{ object: set.id, file: '', problem: error.message }], points: [] }
+  }
+}
+
+/** Reads every backup of a set's stores, but does not ask whether they fit together. */
+export async function verifyStores(
+  repository: BackupTarget,
+  set: BackupSet,
+  startProgress?: (where: string) => StoreProgress,
+): Promise<{ reports: StoreReport[]; faults: BackupFault[] }> {
   const reports: StoreReport[] = []
   for (const { directory, storeId } of set.members) {
     const vault = repository.at(directory)
@@ -67,20 +92,7 @@ export async function verifySet(
     if (report === undefined || (report.faults.length > 0 && (await isEmpty()))) continue
     reports.push({ ...report, directory })
   }
-  const faults = faultsOf(set, reports)
-  if (faults.length > 0) return { reports, faults, points: [] }
-  try {
-    const { points, losses, warnings, newestTime } = await planNewest(repository, set)
-    const dueBy = lagMs === undefined ? archivedBy : Math.min(archivedBy, newestTime - lagMs)
-    // A shard that a restore would leave out altogether gets no such allowance.
-    const overdue = losses.filter(
-      ({ shard, since }) => since < (points.some((point) => point.shard === shard) ? dueBy : archivedBy),
-    )
-    return { reports, faults: overdue.map((loss) => dropFault(loss, points)), points, losses, warnings }
-  } catch (error) {
-    if (!(error instanceof OrbitError) || !error.code.startsWith('backup.')) throw error
-    return { reports, faults: [{ object: set.id, file: '', problem: error.message }], points: [] }
-  }
+  return { reports, faults: faultsOf(set, reports) }
 }
 
 async function planNewest(
@@ -123,12 +135,10 @@ function dropFault(loss: Loss, points: readonly RestorePoint[]): BackupFault {
 }
 
 function faultsOf(set: BackupSet, reports: readonly StoreReport[]): BackupFault[] {
-  const missing = [...expectedDirectories(set)].filter((name) => reports.every(({ directory }) => directory !== name))
   return [
     ...set.unreadable.map(({ key, error }) => ({ object: key, file: '', problem: error.message })),
     ...reports.flatMap(({ faults, directory }) =>
       faults.map((fault) => (directory === '' ? fault : { ...fault, object: `${directory}/${fault.object}` })),
     ),
-    ...missing.map((name) => ({ object: name || set.id, file: '', problem: 'there is no backup of this shard' })),
   ]
 }

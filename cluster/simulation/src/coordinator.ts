@@ -43,6 +43,15 @@ export class SimulatedCoordinator {
     for (const notify of this.#watchers) notify()
   }
 
+  /** Copies its state. The returned function puts that copy in place, whatever has happened since. */
+  snapshot(): () => void {
+    const history = [...this.#history]
+    return () => {
+      this.#history = history
+      this.restore(history.length)
+    }
+  }
+
   /** Adds revisions that change no record. */
   skip(count: number): void {
     for (let left = count; left > 0; left--)

@@ -13,6 +13,7 @@
  */
 
 import fs from 'node:fs'
+import { hostname } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { threadId } from 'node:worker_threads'
 import { OrbitError } from '@orbitkv/base'
@@ -157,6 +158,15 @@ function startOf(pid: number): string | undefined {
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
   if (fields[0] === 'Z' || fields[0] === 'X') return 'ended'
   return fields[19]
+}
+
+/**
+ * Names a directory on this machine until the machine restarts. A copy has another name, even on a clone of the disk. Whoever
+ * holds the directory's lock therefore knows that any other process which gave this name has ended.
+ */
+export function placeOf(directory: string): string {
+  const { dev, ino } = systemCall('stat', directory, () => fs.statSync(directory, { bigint: true }))
+  return `${bootId() === '0' ? hostname() : bootId()}-${dev}-${ino}`
 }
 
 function bootId(): string {

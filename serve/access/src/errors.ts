@@ -29,7 +29,7 @@ export const accessErrors = defineErrors('access', {
   contended: { retry: 'later', text: 'users were changed concurrently {attempts} times; this change was not applied' },
   declared: {
     retry: 'no',
-    text: "the user '{user}' is declared by {owner}, so no command can change it; edit it there",
+    text: "the user '{user}' is declared by {owner}, so no command can change it; edit it there{hint}",
   },
   open_default: {
     retry: 'no',

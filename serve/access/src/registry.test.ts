@@ -51,7 +51,7 @@ test('an older version is ignored, and endless conflicts end with an error', asy
   registry.receive({ text: recordOf('user old on'), version: 1 })
   registry.shared = {
     node: '',
-    isMember: () => false,
+    members: [],
     read: async () => undefined,
     swap: async () => false,
     reload: async () => [],

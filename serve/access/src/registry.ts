@@ -28,6 +28,7 @@ import {
   type UserLines,
   type UsersRecord,
   usersInForce,
+  withoutRevoked,
 } from './ownership.ts'
 import { Rates } from './rates.ts'
 import { RequestLog } from './requests.ts'
@@ -48,6 +49,8 @@ export interface AccessSettings {
   readonly file?: UsersFile
   /** Declares the default user, with this password and all rights. Empty or absent for none. */
   readonly password?: string
+  /** A second password of that user, while the first replaces it. */
+  readonly previousPassword?: string
   /** Whether new users start with access to all channels. */
   readonly hasChannelsAtFirst?: boolean
   readonly clients?: ClientTableOptions
@@ -74,7 +77,7 @@ export interface Update<Result> {
   readonly changes: readonly UserChange[]
 }
 
-const alone: Author = { node: '', isMember: () => false }
+const alone: Author = { node: '', members: [] }
 const attemptsMax = 64
 
 export class AccessRegistry {
@@ -90,6 +93,7 @@ export class AccessRegistry {
   /** Without a store, changes last only as long as this object. */
   shared: SharedUsers | undefined
   readonly #password: string
+  readonly #previousPassword: string
   #declaration: Declaration
   #record: UsersRecord | undefined
   /** The stored users while there is no record. */
@@ -111,6 +115,7 @@ export class AccessRegistry {
     this.denials = new DenialLog(this.limits.deniedEntriesMax)
     this.file = file
     this.#password = password
+    this.#previousPassword = settings.previousPassword ?? ''
     this.#declaration = this.#declarationOf(file?.read())
     this.#apply()
     this.limitsChanged()
@@ -119,6 +124,17 @@ export class AccessRegistry {
   /** Whether clients need no password. Listeners then accept only loopback clients. */
   get isOpenToAll(): boolean {
     return this.users.default.isEnabled && this.users.default.isOpen
+  }
+
+  /** Whether the stored users are known, and no user is on. */
+  get admitsNobody(): boolean {
+    const { users } = this
+    return !users.isIncomplete && users.names.every((name) => !users.get(name)?.isEnabled)
+  }
+
+  /** The record that is in force. Its version is 0 if there is none. */
+  get record(): UsersVersion {
+    return { text: this.#record ? encodeRecord(this.#record) : '', version: this.#version }
   }
 
   /** The users that the configuration owns. */
@@ -146,7 +162,9 @@ export class AccessRegistry {
   /** The error for a command that would change this declared user. */
   refusalFor(user: string): Error {
     const isOfSetting = user === defaultUserName && this.#password !== ''
-    return accessErrors.declared({ user, owner: isOfSetting ? 'redis.requirepass' : `the ACL file ${this.file?.path}` })
+    if (!isOfSetting) return accessErrors.declared({ user, owner: `the ACL file ${this.file?.path}`, hint: '' })
+    const hint = ', and keep the old password in redis.previous_requirepass while the clients move'
+    return accessErrors.declared({ user, owner: 'redis.requirepass', hint })
   }
 
   /** Replaces the declared users with those of this ACL file. If it throws, nothing has changed. */
@@ -245,7 +263,8 @@ export class AccessRegistry {
   }
 
   get #base(): UsersRecord {
-    return this.#record ?? firstRecord(this.#declaration, this.#inherited)
+    if (this.#record === undefined) return firstRecord(this.#declaration, this.#inherited)
+    return withoutRevoked(this.#record, this.#declaration, (this.shared ?? alone).node)
   }
 
   #next(stored: UserLines): UsersRecord {
@@ -264,6 +283,8 @@ export class AccessRegistry {
       if (users.has(defaultUserName)) throw accessErrors.two_defaults({ path })
       const guarded = new Users(this.users)
       guarded.setDefaultPassword(textOf(Buffer.from(this.#password)))
+      if (this.#previousPassword !== '')
+        guarded.set(defaultUserName, [`>${textOf(Buffer.from(this.#previousPassword))}`])
       users.set(defaultUserName, guarded.lines[0]!)
     }
     return { users, hasFile: text !== undefined }

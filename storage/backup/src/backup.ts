@@ -273,7 +273,7 @@ class Backup {
     )
     const inherited = replaced.flatMap(({ pieces }) => pieces).filter((piece) => !listed.has(keyOf(piece)))
     const described = this.#describe(chain, kind, how, sequence, [...inherited, ...copied])
-    const isMarked = this.#options.marksStore && (await markBackedUp(this.#options.disk, this.#hold))
+    const isMarked = this.#options.marksStore && (await markBackedUp(this.#options.disk, this.#hold, vault.where))
     const manifest = withFirstChain(
       { ...described, ...chain.orderOf(described), ...(isMarked && { isMarked }) },
       chain.manifests,

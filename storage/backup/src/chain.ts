@@ -47,7 +47,7 @@ export class Chain {
     const keys = await repository.manifestKeys(storeId)
     const manifests: Manifest[] = []
     for (const key of keys.toReversed()) {
-      const [manifest] = (await repository.history(storeId, [key])).manifests
+      const manifest = await repository.usableManifest(storeId, key)
       if (manifest === undefined) break
       manifests.unshift(manifest)
       if (manifest.kind === 'full') break

@@ -60,7 +60,23 @@ export const backupErrors = defineErrors('backup', {
   },
   behind: {
     retry: 'no',
-    text: 'this store is an old copy: it lacks writes of backup {sequence} in {where}, which was made at {time} and reaches revision {revision}; get them with `orbit restore --take-over` into an empty directory, give them up with `orbit backup adopt --data DIRECTORY --to TARGET`, or give the copy a target of its own',
+    text: 'this store lacks writes of backup {sequence} in {where}, which another copy of it made at {time} and which reaches revision {revision}; keep both by giving this one a target of its own, keep the other with `orbit restore --take-over` into an empty directory, or keep this one with `orbit backup adopt --data DIRECTORY --to TARGET`',
+  },
+  cluster_behind: {
+    retry: 'no',
+    text: 'this cluster lacks writes of the backup in {where} that was made at {time} and reaches revision {revision}, so it is an old copy and makes no backups; give it a target of its own, or replace it with `orbit restore --cluster --take-over`',
+  },
+  in_use: {
+    retry: 'later',
+    text: 'another directory of this store was backing up to {where}, and has not stopped cleanly; if it shows no further sign of life, as after a power cut, backups go on in {seconds} s',
+  },
+  copy: {
+    retry: 'no',
+    text: 'this directory is a copy of one that has gone on running with {where} as its target; give the copy a target of its own or, if it replaces the other, stop that and run `orbit backup adopt`',
+  },
+  owner_alive: {
+    retry: 'later',
+    text: 'the owner of {where} was running at {time}, and would lose its backups; to only look at the data, restore without --take-over; otherwise stop the owner, or wait {seconds} s if it has crashed, or add --force',
   },
   stopped: { retry: 'later', text: 'the backup was stopped; the next one reuses what it copied' },
   source_damaged: {

@@ -2,7 +2,7 @@
  * The golden backups in fixtures/backup-v1: a full, an incremental and an archive backup, plain and encrypted. They must
  * verify, and restore every point. `ORBIT_WRITE_GOLDEN=1` writes them, once per format version, and
  * `ORBIT_WRITE_GOLDEN=parts` writes fixtures/backup-log-v1, `ORBIT_WRITE_GOLDEN=diverged` the backups of an old copy, and
- * `ORBIT_WRITE_GOLDEN=lag` those of a newer one. `ORBIT_WRITE_GOLDEN=owner` writes fixtures/backup-owner-v1.
+ * `ORBIT_WRITE_GOLDEN=lag` those of a newer one. `ORBIT_WRITE_GOLDEN=owner` writes fixtures/backup-owner-v1, and `alive` a sign of life.
  */
 
 import assert from 'node:assert/strict'
@@ -15,6 +15,7 @@ import { assertSameState, Fixture, stateOf } from './fixture-suite.ts'
 import { writePart } from './log-parts.ts'
 import { Ownership } from './owner.ts'
 import { pickStore, restore } from './restore.ts'
+import { assertOwnerStopped, SignOfLife } from './signs-of-life.ts'
 import { verifyBackups } from './verify.ts'
 
 const goldenDirectory = new URL('../../../fixtures/backup-v1/', import.meta.url)
@@ -172,6 +173,21 @@ test('the records of two owners name the second, its key, its policy and its pre
   } else load(targetDisk, ownerDirectory, '/target')
   const record = { format: 1, number: 2, owner: second, key: 'f6f9ee2c', predecessors: [first], time, ...policy }
   assert.deepEqual(await ownership.read(), record)
+})
+
+test('a sign of life keeps the target from another place for its lifetime', async () => {
+  const { vault, targetDisk, clock } = new Fixture({ random: new Random(1), key })
+  const directory = new URL('../backup-alive-v1/', goldenDirectory)
+  if (process.env.ORBIT_WRITE_GOLDEN === 'alive') {
+    const writer = { disk: targetDisk, directory: '/data', place: 'boot-1-2', intervalMs: 60_000 }
+    await new SignOfLife(vault, clock, writer).renew('a'.repeat(32))
+    save(targetDisk, '/target', directory)
+  } else load(targetDisk, directory, '/target')
+  await assertOwnerStopped(vault, clock, 'boot-1-2')
+  clock.advance(124_999)
+  await assert.rejects(assertOwnerStopped(vault, clock), { code: 'backup.owner_alive' })
+  clock.advance(1)
+  await assertOwnerStopped(vault, clock)
 })
 
 async function writeLag(): Promise<void> {

@@ -1,5 +1,6 @@
 /** Backup and restore of stores, with their settings and errors. */
 
+export { readMark } from './backed-up.ts'
 export { type BackupOptions, type BackupReport, backUp } from './backup.ts'
 export { assertNotBehind } from './behind.ts'
 export { Chain, findLostPiece } from './chain.ts'
@@ -35,7 +36,7 @@ export {
   readEnds,
 } from './prune.ts'
 export { readLog } from './read-log.ts'
-export { isKeyError } from './read-results.ts'
+export { isKeyError, isWrongKey } from './read-results.ts'
 export {
   BackupRepository,
   type BackupRepositoryOptions,
@@ -56,6 +57,7 @@ export {
 } from './restore.ts'
 export { BackupSchedule, cyclesPerCheck, type ScheduleEvent } from './schedule.ts'
 export { planReplicas, removeMember, removeSuperseded, type SetMember } from './sets.ts'
+export { assertOwnerStopped, SignOfLife, type Writer } from './signs-of-life.ts'
 export { newestReadable } from './survey.ts'
 export { type BackupFault, type BackupVerifyReport, verifyBackups } from './verify.ts'
 export { WithheldObjects } from './withheld.ts'

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { day, hour, Random } from '@orbitkv/base'
+import { objectsErrors } from '@orbitkv/objects'
 import { Fixture } from './fixture-suite.ts'
 import { Ownership } from './owner.ts'
 
@@ -133,4 +134,37 @@ test('the record costs an incremental backup two requests', async (t) => {
   await fixture.backUp('incremental', { claim })
   const keys = mocks.flatMap(({ calls }) => calls.map((call) => String(call.arguments[0])))
   assert.deepEqual(keys.filter((key) => key.startsWith('owner/')).sort(), ['owner/', 'owner/000000000001'])
+})
+
+test('a record is renewed each week, and keeps the time at which its owner took over', async () => {
+  const fixture = new Fixture({ random: new Random(1) })
+  const first = await ownershipOf(fixture).claim(a)
+  const numbers: number[] = []
+  for (let count = 0; count < 4; count++) {
+    fixture.clock.advance(4 * day)
+    const { number, time } = await ownershipOf(fixture).claim(a)
+    assert.equal(time, first.time)
+    numbers.push(number)
+  }
+  assert.deepEqual(numbers, [1, 2, 2, 3])
+})
+
+test('backups go on after a lifecycle rule has archived the record, a predecessor or the newest chain', async (t) => {
+  const former = await opened(t, 1)
+  const fixture = await opened(t, 2, former)
+  const { objects } = fixture.vault
+  const claim = (id: string) => ownershipOf(fixture).claim(id)
+  const formerId = (await former.backUp('full')).chain.storeId
+  const { storeId } = (await fixture.backUp('full')).chain
+  await ownershipOf(fixture).transfer(storeId, formerId)
+  const archived = new Set(await fixture.vault.keys(''))
+  const { sequence } = (await fixture.backUp('incremental', { claim })).manifest!
+  const get = objects.get.bind(objects)
+  t.mock.method(objects, 'get', async (key: string) => {
+    if (!archived.has(key)) return get(key)
+    throw objectsErrors.denied({ operation: 'reading', key, where: '', reason: '' }, { name: 'InvalidObjectState' })
+  })
+  await assert.rejects(claim(formerId), { code: 'backup.not_owner' })
+  const { manifest } = await fixture.backUp('incremental', { claim })
+  assert.deepEqual([manifest!.kind, manifest!.sequence > sequence], ['full', true])
 })

@@ -8,12 +8,14 @@
  * 4. No default replaces a retention period that was lost with its record.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { day, hasCode } from '@orbitkv/base'
+import { isArchived } from '@orbitkv/objects'
 import type { Clock } from '@orbitkv/runtime'
 import { backupErrors } from './errors.ts'
 import { formatVersion, sequenceOf } from './manifest.ts'
 import { isLoss } from './read-results.ts'
 import type { BackupRepository } from './repository.ts'
+import { removeSigns } from './signs-of-life.ts'
 import { type FoundSet, findSets, type RepositoryAt } from './survey.ts'
 
 /** What a server's settings say about old backups, in milliseconds. */
@@ -33,15 +35,20 @@ export interface OwnerRecord extends RetentionPolicy {
   /** The former owners, the latest first. The owner deletes their backups as they expire. */
   readonly predecessors: readonly string[]
   readonly time: number
+  /** Set if the record only repeats the one before, whose `time` it keeps. */
+  readonly renewedAt?: number
 }
 
 /** What a record hands on to the next. */
-type Contents = Omit<OwnerRecord, 'format' | 'number' | 'key' | 'time'>
+type Contents = Omit<OwnerRecord, 'format' | 'number' | 'key' | 'time' | 'renewedAt'> &
+  Partial<Pick<OwnerRecord, 'time' | 'renewedAt'>>
 
 const ownerPrefix = 'owner/'
 const noKey = 'none'
 /** The shards of a worker, and the steps of one backup, share a successful claim for this long. */
 const claimMsMax = 2000
+/** An older record is written again, before a lifecycle rule archives or deletes it. */
+const recordMsMax = 7 * day
 
 export class Ownership {
   readonly #top: BackupRepository
@@ -79,9 +86,10 @@ export class Ownership {
       const isKeepLost = policy.keep === undefined ? former?.isKeepLost : undefined
       const { keep = isKeepLost ? undefined : (former?.keep ?? keepDefault), fullEvery = former?.fullEvery } = policy
       const isSame = this.#hasRecordedPolicy || (keep === current?.keep && fullEvery === current?.fullEvery)
-      return current !== undefined && isSame && isKeepLost === current.isKeepLost
-        ? undefined
-        : { owner, predecessors: former?.predecessors ?? [], keep, fullEvery, isKeepLost }
+      if (current === undefined || !isSame || isKeepLost !== current.isKeepLost)
+        return { owner, predecessors: former?.predecessors ?? [], keep, fullEvery, isKeepLost }
+      const renewedAt = this.#clock.now()
+      return renewedAt - (current.renewedAt ?? current.time) < recordMsMax ? undefined : { ...current, renewedAt }
     })
     const claim = { owner, atMs, record }
     this.#claim = claim
@@ -100,9 +108,9 @@ export class Ownership {
    * Makes `owner` the owner. `source` is the set from which it was restored. Without that, every other set in the target
    * becomes its predecessor.
    */
-  transfer(owner: string, source?: string): Promise<OwnerRecord> {
+  async transfer(owner: string, source?: string): Promise<OwnerRecord> {
     this.#claim = undefined
-    return this.#update(owner, async (current, former) => {
+    const record = await this.#update(owner, async (current, former) => {
       if (current !== undefined) this.#assertKey(current)
       const sets = source === undefined ? await findSets(this.#top, this.#at) : []
       // The backups of the owner, or else of some set, must open with the key.
@@ -115,6 +123,8 @@ export class Ownership {
       if (current?.owner === owner && predecessors.length === current.predecessors.length) return undefined
       return { owner, predecessors, keep: former?.keep, fullEvery: former?.fullEvery, isKeepLost: former?.isKeepLost }
     })
+    await removeSigns(this.#top)
+    return record
   }
 
   /**
@@ -134,9 +144,9 @@ export class Ownership {
   }
 
   async #admit(owner: string, record: OwnerRecord | undefined): Promise<void> {
-    if (record !== undefined) this.#assertKey(record)
     const found = record?.owner ?? ownerOfUnrecorded(await findSets(this.#top, this.#at, owner), owner)
     if (found !== owner) throw backupErrors.not_owner({ where: this.#top.where, owner: found, store: owner })
+    if (record !== undefined) this.#assertKey(record)
   }
 
   #assertKey({ key }: OwnerRecord): void {
@@ -161,7 +171,8 @@ export class Ownership {
         return current!
       }
       const { keyId: key = noKey } = this.#top
-      const record = { format: formatVersion, number: number + 1, key, time: this.#clock.now(), ...contents }
+      const record = { format: formatVersion, number: 0, key, time: this.#clock.now(), ...contents }
+      record.number = number + 1
       try {
         await this.#top.createClear(recordKey(record.number), record)
         this.#last = record
@@ -195,13 +206,13 @@ export class Ownership {
     return keys.map(sequenceOf).sort((a, b) => b - a)
   }
 
-  /** Undefined if it is lost or damaged. */
+  /** Undefined if it is lost, damaged or archived. */
   async #readRecord(number: number): Promise<OwnerRecord | undefined> {
     try {
       const record = (await this.#top.readClear(recordKey(number))) as OwnerRecord
       return isRecord(record) && record.number === number ? record : undefined
     } catch (error) {
-      if (isLoss(error)) return undefined
+      if (isLoss(error) || isArchived(error)) return undefined
       throw error
     }
   }

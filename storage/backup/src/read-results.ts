@@ -3,7 +3,7 @@
  * prove that a log is continuous, so `verify` and `restore` both check their plans against these results.
  */
 
-import { OrbitError } from '@orbitkv/base'
+import { hasCode, OrbitError } from '@orbitkv/base'
 import { batchHeader, batchHeaderBytes, batchMagic, segmentHeaderBytes } from '@orbitkv/log'
 import { fileId, type Piece } from './manifest.ts'
 
@@ -34,6 +34,11 @@ export function isWithheld(error: unknown): error is OrbitError {
 /** Whether an error concerns the encryption key. If the key is known to be right, the object is damaged. */
 export function isKeyError(error: unknown): error is OrbitError {
   return error instanceof OrbitError && keyCodes.includes(error.code)
+}
+
+/** Whether a target refuses a backup because of its key. */
+export function isWrongKey(error: unknown): boolean {
+  return isKeyError(error) || hasCode(error, 'backup.other_key')
 }
 
 export class ReadResults {

@@ -5,7 +5,7 @@
 
 import { hasCode } from '@orbitkv/base'
 import { crc32c, decodeText, encodeText } from '@orbitkv/bytes'
-import { type ObjectStore, waitingOutFailures } from '@orbitkv/objects'
+import { isArchived, type ObjectStore, waitingOutFailures } from '@orbitkv/objects'
 import { tryDelete, tryReplace } from '@orbitkv/objects/write-once'
 import type { Clock, RandomUint32, UpkeepJob } from '@orbitkv/runtime'
 import { Cipher, isEncrypted, overheadBytes } from './cipher.ts'
@@ -115,6 +115,16 @@ export class BackupRepository {
     if (locked !== undefined && values.length === 0 && !(await this.#hasKeyOf(storeId))) throw locked.error
     if (keys !== undefined) return { manifests: values, unreadable }
     return { manifests: values, unreadable: await this.#stillListed(unreadable), parts: await this.parts(storeId) }
+  }
+
+  /** One manifest, for the next backup. Undefined if it is damaged or archived, since a new chain then takes its place. */
+  async usableManifest(storeId: string, key: string): Promise<Manifest | undefined> {
+    try {
+      return (await this.history(storeId, [key])).manifests[0]
+    } catch (error) {
+      if (isArchived(error)) return undefined
+      throw error
+    }
   }
 
   /** Whether a store has the manifest with this number, or a later one that may have replaced it. Throws if the key is wrong. */
@@ -290,6 +300,11 @@ export class BackupRepository {
   /** Creates a JSON object that is never encrypted. Throws `objects.exists`. */
   async createClear(key: string, value: object): Promise<void> {
     await this.objects.put(key, encodeJson(value), { ifAbsent: true })
+  }
+
+  /** Writes such an object, unless the bucket retains an earlier one or the credentials may not replace it. */
+  async replaceClear(key: string, value: object): Promise<void> {
+    await tryReplace(this.objects, key, encodeJson(value), { heedsLock: false })
   }
 
   async readClear(key: string): Promise<unknown> {

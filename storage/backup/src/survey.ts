@@ -1,5 +1,6 @@
 /** Finds whose backups a target holds, for when no record names its owner, as in a target of release 0.10.0 or earlier. */
 
+import { isArchived } from '@orbitkv/objects'
 import type { Manifest } from './manifest.ts'
 import { isKeyError } from './read-results.ts'
 import type { BackupRepository } from './repository.ts'
@@ -50,7 +51,10 @@ async function endOf(vault: BackupRepository, storeId: string): Promise<Omit<Fou
   const keys = await vault.manifestKeys(storeId)
   if (keys.length === 0) return undefined
   try {
-    return { finishedAt: (await newestReadable(vault, storeId, keys))?.finishedAt ?? Number.POSITIVE_INFINITY }
+    const newest = await newestReadable(vault, storeId, keys)
+    // What a lifecycle rule has archived is older than all that can be read.
+    const isOld = newest === undefined && (await vault.readManifest(keys.at(-1)!).then(() => false, isArchived))
+    return { finishedAt: newest?.finishedAt ?? (isOld ? 0 : Number.POSITIVE_INFINITY) }
   } catch (error) {
     if (!isKeyError(error)) throw error
     return { finishedAt: Number.POSITIVE_INFINITY, keyError: error }
@@ -64,7 +68,7 @@ export async function newestReadable(
   keys?: readonly string[],
 ): Promise<Manifest | undefined> {
   for (const key of (keys ?? (await vault.manifestKeys(storeId))).toReversed()) {
-    const [manifest] = (await vault.history(storeId, [key])).manifests
+    const manifest = await vault.usableManifest(storeId, key)
     if (manifest !== undefined) return manifest
   }
   return undefined

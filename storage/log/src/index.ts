@@ -16,6 +16,7 @@ export {
   readManifest,
   rewriteIdOf,
   rewrittenManifest,
+  storeIdIn,
   syncStoreDirectories,
   writeManifest,
 } from './manifest.ts'

@@ -110,6 +110,10 @@ export function backendOf(disk: Disk, path: string): string | undefined {
   return hasStore(disk, path) ? (readAnyManifest(disk, manifestPath(path)).backend ?? 'mmap') : undefined
 }
 
+export function storeIdIn(disk: Disk, path: string): string {
+  return readAnyManifest(disk, manifestPath(path)).storeId
+}
+
 /** Undefined also if the manifest is lost or damaged, since a repair has to open such a store. */
 export function rewriteIdOf(disk: Disk, path: string): string | undefined {
   try {

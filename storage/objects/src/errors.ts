@@ -60,3 +60,9 @@ export const objectsErrors = defineErrors('objects', {
   },
   stopped: { retry: 'later', text: '{operation} {key} in {where} was stopped' },
 })
+
+/** Whether a read has failed because the object is in an archive class, to which a lifecycle rule moves old objects. */
+export function isArchived(error: unknown): boolean {
+  const { name, details } = Object((error as Error | undefined)?.cause)
+  return name === 'InvalidObjectState' || details?.errorCode === 'BlobArchived'
+}

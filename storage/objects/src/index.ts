@@ -3,7 +3,7 @@
 export { pause } from '@orbitkv/runtime'
 export { openAzureObjects } from './azure.ts'
 export { type S3Config, s3Config } from './config.ts'
-export { objectsErrors } from './errors.ts'
+export { isArchived, objectsErrors } from './errors.ts'
 export { FolderObjects } from './folder.ts'
 export { waitingOutFailures } from './retried-reads.ts'
 export { type OpenObjectsOptions, openObjects } from './target.ts'

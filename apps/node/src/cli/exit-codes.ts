@@ -42,6 +42,7 @@ export const exitCodes = {
       'cli.tls_clients',
       'cli.users_file',
       'cli.backups_off',
+      'cli.no_login',
       'cli.store_elsewhere',
       'cli.target_taken',
       'cli.private_tmp',
@@ -136,6 +137,7 @@ export const exitCodes = {
     errors: [
       'etcd.source_failed',
       'cli.nodes_silent',
+      'cli.target_unread',
       'network',
       'routing',
       'client',

@@ -2,7 +2,9 @@
  * Configuration keys for access control: passwords, users and TLS. `redis.requirepass` is a secret and is never shown.
  */
 
+import { existsSync } from 'node:fs'
 import { choice, count, flag, text } from '@orbitkv/base'
+import { manifestName } from '@orbitkv/log/layout'
 import { isLoopback } from '@orbitkv/redis/config'
 import { configKey } from './key.ts'
 import type { ConfigPath, ValueOf } from './keys.ts'
@@ -14,6 +16,11 @@ export const accessKeys = [
       default: '',
       why: 'declares the default user, with this password and all rights. To keep it out of files, use the variable, or a hash in redis.acl_file',
     }),
+    { isSecret: true },
+  ),
+  configKey(
+    'redis.previous_requirepass',
+    text({ default: '', why: 'a second valid password, while redis.requirepass is being replaced' }),
     { isSecret: true },
   ),
   configKey(
@@ -64,11 +71,17 @@ export function accessFaults(valueOf: ValueOf): { path: string; fault: string }[
   const faults: { path: string; fault: string }[] = []
   const isSet = (path: ConfigPath): boolean => valueOf(path) !== '' && valueOf(path) !== 0 && valueOf(path) !== false
   const isGuarded = isSet('redis.requirepass') || isSet('redis.acl_file') || !isSet('redis.protected_mode')
-  if (!isGuarded && !isLoopback(valueOf('redis.host'))) {
+  // A single server's store may hold users instead. A node has to listen before it can read those.
+  const mayHaveUsers = (): boolean =>
+    !isSet('cluster.coordinator') &&
+    ['', '/shard-000'].some((store) => existsSync(`${valueOf('persistence.mmap.data_dir')}${store}/${manifestName}`))
+  if (!isGuarded && !isLoopback(valueOf('redis.host')) && !mayHaveUsers()) {
     const fault =
       'must be a loopback address (127.0.0.1, ::1 or localhost) unless redis.requirepass or redis.acl_file is set'
     faults.push({ path: 'redis.host', fault })
   }
+  if (isSet('redis.previous_requirepass') && !isSet('redis.requirepass'))
+    faults.push({ path: 'redis.previous_requirepass', fault: 'needs redis.requirepass' })
   if (isSet('access.audit_deletes') && !isSet('access.audit_file'))
     faults.push({ path: 'access.audit_file', fault: 'must name a file, since access.audit_deletes is set' })
   if (isSet('redis.tls_port')) {

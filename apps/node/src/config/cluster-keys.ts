@@ -11,7 +11,10 @@ const secretLengthMin = 16
 const secretRule = `must have at least ${secretLengthMin} characters`
 
 const settings = {
-  'node.id': text({ default: '', why: 'unique name of this node in its cluster; empty: the host name' }),
+  'node.id': text({
+    default: '',
+    why: 'unique name of this node in its cluster; empty: the one that its directory records, or else the host name',
+  }),
   'node.zone': text({ default: '', why: 'failure domain of this node; the replicas of a shard go to different zones' }),
   'cluster.coordinator': list(
     /^https?:\/\/([\w.-]+|\[[\da-f:]+\]):\d{1,5}$/i,

@@ -204,7 +204,10 @@ const s3Keys = [
 ]
 
 const backupKeys = [
-  configKey('backup.target', text({ default: '', why: 'a directory or s3://BUCKET/PREFIX; empty disables backups' })),
+  configKey(
+    'backup.target',
+    text({ default: '', why: 'a directory or s3://BUCKET/PREFIX; "off" or empty: no backups' }),
+  ),
   configKey(
     'backup.key_file',
     text({ default: '', why: 'file with the backup encryption key; empty uses ORBIT_BACKUP_KEY if set' }),

@@ -199,7 +199,8 @@ class Reading {
     if (origin.kind !== 'flag' && lacksUnit(key, raw)) refuse(`needs a unit, as in "${raw}ms", "${raw}s" or "${raw}d"`)
     else if ('fault' in parsed) refuse(key.setting.kind === 'duration' ? withDuration(parsed.fault) : parsed.fault)
     else if (!origin.isUnsetIfDefault || parsed.value !== key.setting.default) {
-      let { value } = parsed
+      // An empty variable counts as unset, so it cannot say this.
+      let value = path === 'backup.target' && parsed.value === 'off' ? '' : parsed.value
       try {
         if (isPath(path, value))
           value = settlePath(value, origin.kind === 'file' ? this.#file : undefined, this.#folder)

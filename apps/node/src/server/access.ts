@@ -59,7 +59,8 @@ export function accessOf(config: Configuration): AccessSettings {
   return {
     limits: accessConfig.parse(accessSettings(config.get)),
     password: config.get('redis.requirepass'),
+    previousPassword: config.get('redis.previous_requirepass'),
     hasChannelsAtFirst: config.get('redis.acl_pubsub_default') === 'allchannels',
-    ...(path === '' ? {} : { file: usersFile(path) }),
+    ...(path === '' ? {} : { file: usersFile(path, config.get('redis.requirepass') !== '') }),
   }
 }

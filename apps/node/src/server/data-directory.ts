@@ -20,7 +20,7 @@ import {
 } from '@orbitkv/runtime'
 import { backends } from 'orbitkv/config'
 import { Configuration } from '../config/load.ts'
-import { assertNotClusterNode, clusterPath } from '../directory/cluster.ts'
+import { assertNotClusterNode, clusterPath, nodeIdOf } from '../directory/cluster.ts'
 import {
   hasShards,
   markShardsCreated,
@@ -95,6 +95,13 @@ function shardedLayout({ shards, nodeId }: ShardFolder, workerCount: number): La
 
 function unlocked(layout: Layout): DataDirectory {
   return { layout, markCreated: async () => {}, release: () => {} }
+}
+
+/** Unless its id is configured, a node keeps the one that its directory has. */
+export function withStoredNodeId(config: Configuration): Configuration {
+  if (config.get('node.id') !== '' || config.get('cluster.coordinator') === '') return config
+  const values = new Map(config.values).set('node.id', { ...config.effective('node.id'), value: nodeIdOf(config) })
+  return new Configuration(config.file, config.faults, config.notes, values)
 }
 
 /** Unless a backend is configured, a server uses the one that its directory has. */

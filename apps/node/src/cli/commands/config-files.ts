@@ -2,6 +2,7 @@
 
 import { statSync } from 'node:fs'
 import { messageOf, valueWithoutSecrets, withoutSecrets } from '@orbitkv/base'
+import { lockPath } from '@orbitkv/log/layout'
 import { openObjects, s3Config } from '@orbitkv/objects'
 import { type Clock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { type ConfigPath, s3Settings } from '../../config/keys.ts'
@@ -26,7 +27,10 @@ export async function checkFiles(
   // A server that stores nothing has no record of its ports.
   const isInMemory = config.get('persistence.backend') === 'memory'
   const heldPorts = triesPorts ? (inForce?.ports ?? (isInMemory ? undefined : [])) : undefined
-  const verdict = await verdictOf(config, { env, clock, asker: 'check', inForce, heldPorts })
+  // A crash leaves the record behind, and a copy of the directory has it too.
+  const isRunning =
+    inForce?.users !== undefined && realDisk().isLocked(lockPath(config.get('persistence.mmap.data_dir')))
+  const verdict = await verdictOf(config, { env, clock, asker: 'check', inForce, isRunning, heldPorts })
   const refusals = [...verdict.refusals, ...(await backupTargetFaults(config, clock))]
   const faults = [...config.faults, ...refusals.map((one) => faultOf(config, one))]
   const canReadFiles = config.faults.length === 0 && verdict.refusals.every(({ cause }) => cause !== 'file')

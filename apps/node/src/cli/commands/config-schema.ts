@@ -16,6 +16,7 @@ const verdict: Fields = {
     needsCertificate: boolean('Whether a client must show a certificate.'),
     withoutLogin: text('Who is admitted without a password: nobody, this machine, anybody or unknown.'),
   }),
+  unchecked: { type: 'any', means: 'A list of what the check could not read, and why.', optional: true },
   changes: {
     type: 'object',
     means: 'What a restart would change; null unless a running server has recorded its state.',

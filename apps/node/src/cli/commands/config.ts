@@ -1,6 +1,6 @@
 /** `orbit config check` and `orbit config show`. */
 
-import { formatBytes, formatDuration, valueWithoutSecrets } from '@orbitkv/base'
+import { formatBytes, formatDuration, valueWithoutSecrets, withoutSecrets } from '@orbitkv/base'
 import { type Configuration, type EffectiveValue, faultLine } from '../../config/load.ts'
 import { configToml } from '../../config/to-toml.ts'
 import { recordedValues } from '../../directory/recorded.ts'
@@ -49,6 +49,7 @@ function checkLines({ output: { styles } }: Context, config: Checked, failsOnNot
     ({ key, origin }) => key.later === undefined || origin.kind !== 'default',
   )
   const findings = [
+    ...(verdict?.unchecked ?? []).map((what) => `not checked: ${escapeText(withoutSecrets(what))}`),
     ...notes.map(
       ({ key, origin, note, remedy }) =>
         `${styles.accent('note')}   ${origin.label}: ${key}: ${note}${remedy ? `; ${remedy}` : ''}`,
@@ -116,7 +117,7 @@ function configJson(config: Checked, failsOnNotes: boolean, failed: boolean): un
   }
 }
 
-function verdictJson({ faults }: Configuration, { refusals, entrances, changes }: Verdict): unknown {
+function verdictJson({ faults }: Configuration, { refusals, unchecked, entrances, changes }: Verdict): unknown {
   return {
     starts: faults.length + refusals.length === 0,
     ports: entrances.map(({ listener, host, port, isTls, needsCertificate, withoutLogin }) => ({
@@ -128,5 +129,6 @@ function verdictJson({ faults }: Configuration, { refusals, entrances, changes }
       withoutLogin,
     })),
     changes: changes ?? null,
+    ...(unchecked.length > 0 && { unchecked: unchecked.map(withoutSecrets) }),
   }
 }

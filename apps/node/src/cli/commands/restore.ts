@@ -1,5 +1,6 @@
 /** `orbit restore`: restores a store, a sharded directory or a cluster, and verifies each store. */
 
+import { resolve } from 'node:path'
 import { type Moment, WithheldObjects } from '@orbitkv/backup'
 import { formatBytes, messageOf } from '@orbitkv/base'
 import { describeLoss, type Loss, pickSet } from '@orbitkv/restore'
@@ -15,7 +16,7 @@ import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { eachStore, openFolder } from '../open-target.ts'
 import { byteProgress } from '../terminal/progress.ts'
-import { takeOver } from './backup/adopt.ts'
+import { assertMayTakeOver, takeOver } from './backup/adopt.ts'
 import { timeText } from './backup/output.ts'
 import { clusterServeFlags } from './cluster/flags.ts'
 
@@ -27,6 +28,8 @@ export async function restore(context: Context): Promise<number> {
   const sequence = args.number('backup')
   const rival = sequence === undefined ? undefined : ['at', 'cluster'].find((name) => args.typed(name))
   if (rival !== undefined) throw cliErrors.flags_conflict({ first: '--backup', second: `--${rival}` })
+  if (args.typed('force') && !args.typed('take-over'))
+    throw cliErrors.flag_needs_flag({ flag: '--force', other: '--take-over' })
   if (args.typed('cluster')) return (await import('./backup/restore-cluster.ts')).restoreCluster(context, moment)
   const stray = clusterServeFlags.find(({ name }) => args.typed(name))
   if (stray !== undefined)
@@ -44,12 +47,15 @@ export async function restore(context: Context): Promise<number> {
   const onWarning = (warning: string): number => warnings.push(warning)
   const stores = await pickSet(repository, args.text('store'), moment)
     .then(async (set) => {
+      if (args.on('take-over')) await assertMayTakeOver(context, repository)
       const options = { repository, set, moment, sequence, path, clock, coldTier, open, onLoss, onWarning }
       const restored = await restoreSet({ ...options, progress: progress.update })
-      if (args.on('take-over')) {
-        const { sharded } = await readDirectory(config)
-        await takeOver(repository, sharded?.nodeId ?? restored[0].storeId, set.id)
-      }
+      const id = (await readDirectory(config)).sharded?.nodeId ?? restored[0].storeId
+      if (args.on('take-over')) await takeOver(context, repository, id, set.id)
+      else if (isConfigured(config, 'persistence.mmap.data_dir') && isConfigured(config, 'backup.target'))
+        warnings.push(
+          `a server with this configuration will not start, since its backup target belongs to another store; give it another target or, if it replaces the original, run \`orbit backup adopt --store ${id}\``,
+        )
       return restored
     })
     .finally(() => {
@@ -86,6 +92,14 @@ export async function restore(context: Context): Promise<number> {
   }
   await output.lines([...stores.map(line), ...unchecked.map((what) => `not checked: ${what}`)])
   return exitCodes.ok.code
+}
+
+/** Whether the key has this value without the command's flags too. */
+function isConfigured(config: Context['config'], key: 'persistence.mmap.data_dir' | 'backup.target'): boolean {
+  const { value, origin, replaced } = config.effective(key)
+  return (
+    origin.kind !== 'flag' || (replaced?.value !== '' && resolve(String(replaced?.value)) === resolve(String(value)))
+  )
 }
 
 function documentOf(

@@ -1,9 +1,9 @@
 /** Opens the backup target that the command line or the configuration names, with its encryption key. */
 
-import { type BackupConfig, type BackupRepositoryOptions, backupConfig, parseKey } from '@orbitkv/backup'
+import { type BackupConfig, backupConfig, parseKey } from '@orbitkv/backup'
 import type { FilesHold } from '@orbitkv/engine'
 import { type ObjectStore, openObjects } from '@orbitkv/objects'
-import { BackupTarget } from '@orbitkv/restore'
+import { BackupTarget, type BackupTargetOptions } from '@orbitkv/restore'
 import { type Clock, type Disk, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { backupSettings } from '../../config/keys.ts'
 import type { Configuration, Env } from '../../config/load.ts'
@@ -25,13 +25,13 @@ export class Repository extends BackupTarget {
   static async open(
     { config, env, clock, disk = realDisk(), workerCount }: RepositoryOptions,
     flag: string,
-    { isPatient = false, onWithheld }: Pick<BackupRepositoryOptions, 'isPatient' | 'onWithheld'> = {},
+    { isPatient = false, onWithheld, signal }: Pick<BackupTargetOptions, 'isPatient' | 'onWithheld' | 'signal'> = {},
   ): Promise<Repository> {
     const target = config.get('backup.target')
     if (target === '') throw cliErrors.no_backup_target({ flag })
     const s3 = target.includes('://') ? s3Options(config) : {}
     const key = readKey(config, env)
-    const parts = { disk, clock, randomUint32: realRandomUint32, isPatient, onWithheld, ...(key && { key }) }
+    const parts = { disk, clock, randomUint32: realRandomUint32, isPatient, onWithheld, signal, ...(key && { key }) }
     return new Repository(
       target,
       await openObjects(target, { ...parts, s3, isOffLoop: workerCount !== undefined }),

@@ -4,55 +4,70 @@
  */
 
 import { randomUUID } from 'node:crypto'
+import { setMaxListeners } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
-import { assertNotBehind, isKeyError, type SetMember } from '@orbitkv/backup'
+import { assertNotBehind, backupErrors, isWrongKey, type SetMember } from '@orbitkv/backup'
 import { hasCode, OrbitError, second } from '@orbitkv/base'
 import { counter, type Family, gauge } from '@orbitkv/metrics'
 import {
+  assertClusterNotBehind,
   BackupService,
   backUpAll,
   backupServiceName,
+  oldCopyService,
+  TargetClaim,
   type UnarchivedLog,
   unarchivedLogName,
   unarchivedLogService,
 } from '@orbitkv/restore'
 import { etcdShard } from '@orbitkv/routing'
-import { everyAsync, realDisk } from '@orbitkv/runtime'
+import { everyAsync, placeOf, realDisk } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import { etcdDirectory } from '../../config/etcd-keys.ts'
 import { thresholdPath } from '../../config/monitoring-keys.ts'
 import { stateOf } from '../../config/operator-file.ts'
 import { Repository, readKey, scheduleConfig, storeIdOf } from '../../directory/backup/repository.ts'
+import { clusterPath, recordedNode } from '../../directory/cluster.ts'
 import { configuredOptions } from '../../directory/recorded.ts'
 import { shardName } from '../../directory/sharded.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { jobs } from '../jobs.ts'
 import { nodeWarnings, type Warning } from '../monitoring/warnings.ts'
+import { harmOf } from '../verdict/refusals.ts'
 
 const lastArchiveMsMin = 5000
 const startCheckMsMax = 10 * second
-const refusals = ['backup.not_owner', 'backup.other_key', 'backup.behind']
+const refusals = ['backup.not_owner', 'backup.behind', 'backup.cluster_behind', 'backup.copy']
 const keyReplaced =
   'backup.key_file no longer holds the key that encrypts the backups; put that key back, or restart with a new backup.target'
 
 export async function start(worker: WorkerContext): Promise<Component> {
-  const { config, host, logger } = worker
+  const { config, clock, host, logger } = worker
   if (config.get('persistence.backend') === 'memory') {
     logger.tell('warn', 'the memory backend has no files, so nothing is backed up')
     return {}
   }
-  const repository = await Repository.open(worker, '--to')
-  worker.onStop(() => repository.close())
+  const requests = new AbortController()
+  setMaxListeners(0, requests.signal)
+  const repository = await Repository.open(worker, '--to', { signal: requests.signal })
+  worker.onStop(() => {
+    requests.abort()
+    repository.close()
+  })
   const isCreated = worker.isNew === true && host.shards.every(({ store }) => store.owner.revision === 0)
   if (worker.layout.kind !== 'cluster') await checkTarget(worker, repository, isCreated ? second : startCheckMsMax)
   if (config.get('backup.key_file') !== '') await watchKey(worker, repository)
   /** The latest service of each shard that this worker has led. */
   const services = new Map<number, BackupService>()
   worker.shared(nodeWarnings).sources.push(async () => warningsOf(worker, [...services.values()]))
-  const { keep, fullEvery } = scheduleConfig(config)
-  // A missing line must not shorten the retention that the target has recorded.
-  const policy = { fullEvery, keep: config.effective('backup.keep').origin.kind === 'default' ? undefined : keep }
+  // A cluster keeps the etcd shard after its port has been turned off, and a restore needs every shard.
+  const node = clusterOf(worker)
+  const serviceShards = node === undefined ? worker.serviceShards.map(({ id }) => id) : [etcdShard]
+  const existing = (): number[] => serviceShards.filter((id) => node?.client.plan.has(id) ?? true)
+  const claim = claimOf(worker, repository, node && (() => assertClusterNotBehind(worker.router, existing())))
+  // A start that is refused, by any worker, writes nothing to the target.
+  const started = Promise.withResolvers<boolean>()
   const startService = (shard: Shard): BackupService => {
     const directory = directoryOf(worker, shard.id)
     const service = new BackupService(shard, {
@@ -64,23 +79,33 @@ export async function start(worker: WorkerContext): Promise<Component> {
       settings: configuredOptions(config),
       disk: realDisk(),
       logger,
-      claim: async () => repository.ownership.claim(await setOf(worker), policy, keep),
+      claim: async () => ((await started.promise) ? claim.claim() : Promise.reject(backupErrors.stopped())),
       member: async (storeId) =>
         directory === '' ? undefined : memberOf(worker, { shard: shard.id, directory, storeId }),
     })
     services.set(shard.id, service)
     return service
   }
-  // A cluster keeps the etcd shard after its port has been turned off, and a restore needs every shard.
-  const node = clusterOf(worker)
-  const serviceShards = node === undefined ? worker.serviceShards.map(({ id }) => id) : [etcdShard]
-  const existing = (): number[] => serviceShards.filter((id) => node?.client.plan.has(id) ?? true)
-  let lastArchiveMs: number | undefined
-  worker.onStop(() => Promise.all(Array.from(services.values(), (one) => stopService(worker, one, lastArchiveMs))))
+  /** Set at a clean shutdown: when its time is up. */
+  let deadlineAtMs: number | undefined
+  worker.onStop(async () => {
+    const isClean = deadlineAtMs !== undefined
+    const leftMs = isClean ? Math.max(deadlineAtMs! - clock.monotonic(), lastArchiveMsMin) : 0
+    const deadline = clock.after(leftMs, () => requests.abort())
+    started.resolve(false)
+    const stop = (one: BackupService): Promise<void> => stopService(worker, one, isClean ? requests.signal : undefined)
+    await Promise.all(Array.from(services.values(), stop))
+    // A sign that is not ended expires.
+    if (isClean) await claim.end().catch(() => {})
+    deadline.cancel()
+  })
   host.register({ name: backupServiceName(0), start: startService })
   for (const id of serviceShards) host.register({ name: backupServiceName(id), shard: id, start: startService })
   for (const id of [0, ...serviceShards])
     host.register(unarchivedLogService(id, () => scheduleConfig(config), repository))
+  const ofShard = (shard: number) => ({ set: node!.id, shard, directory: directoryOf(worker, shard) })
+  for (const id of node === undefined ? [] : [0, ...serviceShards])
+    host.register(oldCopyService(id, repository, ofShard))
   const logs = (): UnarchivedLog[] =>
     host.shards.flatMap((shard) => (shard.service(unarchivedLogName(shard.id)) as UnarchivedLog | undefined) ?? [])
   worker.shared(jobs).backUp = async (kind) => ({
@@ -91,8 +116,13 @@ export async function start(worker: WorkerContext): Promise<Component> {
   worker.shared(jobs).backupTarget = async () => ({ target: repository, id: await setOf(worker) })
   if (worker.index === 0) logger.tell('info', 'backups', { to: repository.where })
   return {
-    async drain(deadlineMs) {
-      lastArchiveMs = deadlineMs
+    joined() {
+      started.resolve(true)
+      const timer = claim.keepAlive(() => host.shards)
+      worker.onStop(() => timer.cancel())
+    },
+    async leave(deadlineMs) {
+      deadlineAtMs = clock.monotonic() + deadlineMs
     },
     metrics: () =>
       metricsOf(
@@ -102,8 +132,25 @@ export async function start(worker: WorkerContext): Promise<Component> {
   }
 }
 
+function claimOf(worker: WorkerContext, target: Repository, assertCurrent?: () => Promise<void>): TargetClaim {
+  const { config, clock, layout } = worker
+  const { keep, fullEvery, archiveEvery: intervalMs } = scheduleConfig(config)
+  const root = config.get('persistence.mmap.data_dir')
+  const [directory, node] = layout.kind === 'cluster' ? [clusterPath(root), recordedNode(config)?.directory] : [root]
+  return new TargetClaim({
+    target,
+    clock,
+    writer: { disk: realDisk(), directory, place: placeOf(directory), node, intervalMs },
+    owner: () => setOf(worker),
+    // A missing line must not shorten the retention that the target has recorded.
+    policy: { fullEvery, keep: config.effective('backup.keep').origin.kind === 'default' ? undefined : keep },
+    keepDefault: keep,
+    assertCurrent,
+  })
+}
+
 /**
- * A server does not start if the target would refuse its backups, since it is then a copy or has the wrong settings. A target that
+ * A server does not start if the target shows that its data may be stale. A target that
  * fails or is slow stops no start. A node of an existing cluster always starts, because its peers decide whether its data is current.
  */
 async function checkTarget(worker: WorkerContext, repository: Repository, waitMs: number): Promise<void> {
@@ -119,22 +166,24 @@ async function checkTarget(worker: WorkerContext, repository: Repository, waitMs
   const { promise, resolve, reject } = Promise.withResolvers<void>()
   const timer = worker.clock.after(waitMs, resolve)
   check().then(resolve, (error: unknown) =>
-    error instanceof OrbitError && !isRefusal(error) ? resolve() : reject(error),
+    error instanceof OrbitError && harmOf(error) !== 'stale data' ? resolve() : reject(error),
   )
   await promise.finally(() => timer.cancel())
 }
 
 function isRefusal(error: unknown): boolean {
-  return isKeyError(error) || refusals.some((code) => hasCode(error, code))
+  return isWrongKey(error) || refusals.some((code) => hasCode(error, code))
 }
 
 /** A refusal lasts until an operator acts, so it is reported at once. Any other failure may pass. */
-function warningsOf({ config, clock }: WorkerContext, services: readonly BackupService[]): Warning[] {
+function warningsOf({ config, clock, layout }: WorkerContext, services: readonly BackupService[]): Warning[] {
   const failing = services.filter(({ shard, schedule }) => !shard.signal.aborted && schedule.failingSince !== undefined)
   const ageMsMax = Number(config.get(thresholdPath('backup_age')))
   if (failing.some(({ schedule }) => isRefusal(schedule.lastError))) {
     const text = 'the backup target refuses the backups of this store; the log says why, and what to do'
-    return [{ kind: 'backups-failing', text }]
+    const isStale = layout.kind !== 'cluster' && failing.some((one) => harmOf(one.schedule.lastError) === 'stale data')
+    const ofStart: Warning = { kind: 'next-start', text: `the next start would fail: ${text}` }
+    return [{ kind: 'backups-failing', text }, ...(isStale ? [ofStart] : [])]
   }
   return failing.some(({ schedule }) => clock.monotonic() - schedule.failingSince! >= ageMsMax)
     ? [{ kind: 'backups-failing', text: 'backups keep failing, so new writes are not protected; the log says why' }]
@@ -184,16 +233,16 @@ function singleStore(): { id?: string } {
 }
 
 /**
- * Stops a shard's backup service. At a clean shutdown, `timeoutMs` is set and the rest of the log is archived first. A
+ * Stops a shard's backup service. At a clean shutdown, `deadline` is set and the rest of the log is archived first. A
  * replica that has transferred its leadership can still archive what it committed.
  */
-async function stopService(worker: WorkerContext, service: BackupService, timeoutMs?: number): Promise<void> {
+async function stopService(worker: WorkerContext, service: BackupService, deadline?: AbortSignal): Promise<void> {
   const { id, store } = service.shard
   service.stop()
   await service.schedule.stop()
-  if (timeoutMs === undefined || worker.host.shard(id)?.store !== store) return
+  if (deadline === undefined || worker.host.shard(id)?.store !== store) return
   try {
-    await service.archiveRest(AbortSignal.timeout(Math.max(timeoutMs, lastArchiveMsMin)))
+    await service.archiveRest(deadline)
   } catch (error) {
     worker.logger.log('warn', `the last writes of shard ${id} were not archived`, error)
   }

@@ -4,7 +4,6 @@
  */
 
 import { readdir, rm } from 'node:fs/promises'
-import { hostname } from 'node:os'
 import {
   ClusterNode,
   defaultShardCount,
@@ -21,7 +20,7 @@ import { memoryBytes, onProgress, realRandomUint32 } from '@orbitkv/runtime'
 import { open, removeWarmFiles, repairStore } from 'orbitkv'
 import { storeOptions } from '../../config/store-options.ts'
 import { Repository } from '../../directory/backup/repository.ts'
-import { clusterPath } from '../../directory/cluster.ts'
+import { clusterPath, nodeIdOf } from '../../directory/cluster.ts'
 import { optionsFromRecord } from '../../directory/recorded.ts'
 import { accessRegistry } from '../access.ts'
 import { renewClusterCertificates } from '../cluster/certificates.ts'
@@ -36,7 +35,7 @@ import { peerPortOf } from '../listener.ts'
 import { nodeWarnings } from '../monitoring/warnings.ts'
 import { regionMetrics } from '../region/metrics.ts'
 import { assertDeclaredAgree } from '../users/coordinator.ts'
-import { checkNewCluster } from '../verdict/directory.ts'
+import { checkNewCluster } from '../verdict/target.ts'
 import { restartTest } from '../verdict/watch.ts'
 import { shareOfMachine } from './shards.ts'
 
@@ -116,7 +115,7 @@ async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<N
     lacksUsers: () => worker.shared(accessRegistry).users.isIncomplete,
     standbyProblem: (shard) => worker.shared(clusterHandle).region?.standbyProblem(shard),
     replicasWanted: config.get('cluster.replicas'),
-    nodeId: config.get('node.id') || hostname(),
+    nodeId: nodeIdOf(config),
     zone: config.get('node.zone'),
     worker: { index, state },
     listen: { host: config.get('cluster.host'), port: peerPortOf(config, index) },

@@ -9,7 +9,7 @@ import { clusterPath } from '../../directory/cluster.ts'
 import { configuredOptions } from '../../directory/recorded.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { localUrl } from '../listener.ts'
-import { backupTargetOf } from '../verdict/directory.ts'
+import { backupTargetOf } from '../verdict/target.ts'
 
 export function start(worker: WorkerContext): Component {
   const { config, env, disk, clock, host, logger, layout, index, onStop } = worker
@@ -34,7 +34,9 @@ export function start(worker: WorkerContext): Component {
       )
       // The start has checked the deleted users that release 0.9.0 recorded here.
       await record({ options: configuredOptions(config), redisUrl, httpUrl, deletedUsers: undefined })
-      if (config.get('backup.target') === '') return record({ backupTarget: undefined })
+      // While the setting is merely missing, the record stays, so that each start warns of it.
+      const { value, origin } = config.effective('backup.target')
+      if (value === '') return origin.kind === 'default' ? undefined : record({ backupTarget: undefined })
       const timer = everyAsync(clock, 1 * second, async () => {
         await recordBackups()
         if (recordedBackups !== undefined) timer.cancel()

@@ -35,30 +35,37 @@ export function start(worker: WorkerContext, ports: PeerPorts): Component {
   worker.host.register(usersService)
   registry.shared = store
   if (worker.index === 0) for (const { error } of revokedRefusals(worker.config, registry)) throw error
-  const exposed = registry.isOpenToAll ? openHostRefusals(worker.config) : []
+  const exposed = node !== undefined && registry.isOpenToAll ? openHostRefusals(worker.config) : []
   registry.awaitStored()
+  // A standby copies its primary's data whether or not anybody can log in.
+  const admitsNobody = (): boolean => registry.admitsNobody && !store.isStandby
   const catchUp = async (timeoutMs: number): Promise<void> => {
+    const { isIncomplete } = registry.users
     await store.refresh(timeoutMs)
+    // The start is refused late if it could not read the stored users.
+    if (isIncomplete && admitsNobody()) return worker.fail(cliErrors.no_login())
     if (worker.index === 0) await store.settle()
   }
   return {
     async listen() {
-      if (node === undefined) await catchUp(startReadMsMax)
+      if (node === undefined) await store.refresh(startReadMsMax)
       else if (!mayHaveRecord(node) || (!store.isStandby && hasMajority(node, 1)))
         await store.refresh(earlyReadMsMax).catch(() => {})
-      // The listeners refuse an open server themselves. A stored password is not enough either, since a check cannot see it.
+      // The listeners refuse an open server themselves. A node may have to listen before it knows the stored users.
       if (exposed.length > 0 && !registry.isOpenToAll) throw cliErrors.undeclared_login({ setting: exposed[0].key })
+      if (admitsNobody()) throw cliErrors.no_login()
       return {}
     },
     async joined() {
       // The health of the shard reports why it does not answer.
-      if (node !== undefined && hasMajority(node, 0)) await catchUp(startReadMsMax).catch(() => {})
+      if (node !== undefined && hasMajority(node, 0)) await store.refresh(startReadMsMax).catch(() => {})
+      if (admitsNobody()) throw cliErrors.no_login()
+      // The record changes only once nothing can refuse the start any more.
+      if (worker.index === 0) await store.settle()
       // A single server is told of every change, so it only repeats a write that has failed.
       if (node !== undefined) keepCurrent(worker, node, () => catchUp(pollMs))
       else if (worker.index === 0) keepCurrent(worker, node, () => store.settle())
-      if (worker.index !== 0) return
-      followFile(worker, registry, store)
-      warnIfClosed(worker, registry)
+      if (worker.index === 0) followFile(worker, registry, store)
     },
   }
 }
@@ -113,12 +120,4 @@ function followFile(worker: WorkerContext, { file, audit }: AccessRegistry, stor
     await load('file')
   })
   worker.onStop(() => timer.cancel())
-}
-
-function warnIfClosed({ logger }: WorkerContext, { users }: AccessRegistry): void {
-  if (users.isIncomplete || users.names.some((name) => users.get(name)!.isEnabled)) return
-  logger.log(
-    'warn',
-    'no user can log in, because this store has had a password; set redis.requirepass or redis.acl_file',
-  )
 }

@@ -34,10 +34,8 @@ export async function start(worker: WorkerContext, memory: SharedArrayBuffer): P
   const { config, clock, disk, diskMonitor, host, index } = worker
   const node = clusterOf(worker)
   const countsCrashes = node === undefined && index === 0 && config.get('persistence.backend') !== 'memory'
-  const crashes = countsCrashes
-    ? await CrashRecord.open(disk, config.get('persistence.mmap.data_dir'), clock)
-    : undefined
-  const health = node?.health ?? startServerHealth(worker, new Int32Array(memory), crashes)
+  let crashes: CrashRecord | undefined
+  const health = node?.health ?? startServerHealth(worker, new Int32Array(memory), () => crashes?.isLooping === true)
   worker.shared(healthHandle).health = health
   let lastUnreadable = ''
   const watching = every(clock, checkMs, () => {
@@ -47,6 +45,10 @@ export async function start(worker: WorkerContext, memory: SharedArrayBuffer): P
   })
   worker.onStop(() => watching.cancel())
   return {
+    async joined() {
+      // A start that is refused is no crash.
+      if (countsCrashes) crashes = await CrashRecord.open(disk, config.get('persistence.mmap.data_dir'), clock)
+    },
     drain: async () => crashes?.remove(),
     metrics() {
       const quotaUsed = Math.max(0, ...host.shards.map(({ store }) => spaceOf(store).quotaUsed))
@@ -57,9 +59,8 @@ export async function start(worker: WorkerContext, memory: SharedArrayBuffer): P
   }
 }
 
-function startServerHealth(worker: WorkerContext, verdicts: Int32Array, crashes: CrashRecord | undefined): Health {
+function startServerHealth(worker: WorkerContext, verdicts: Int32Array, isCrashing: () => boolean): Health {
   const { host, diskMonitor, index } = worker
-  const isCrashing = (): boolean => crashes?.isLooping === true
   const restartProblem = worker.shared(restartTest)
   const health = new ServerHealth({
     host,

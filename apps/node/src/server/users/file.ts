@@ -1,10 +1,11 @@
-/** The ACL file, which a server only reads. A file that is missing, empty or unreadable is an error, and never removes users. */
+/** The ACL file, which a server only reads. A file that is missing or unreadable is an error, and never removes users. */
 
 import type { UsersFile } from '@orbitkv/access'
 import { readOperatorFile, whyUnreadable } from '../../config/operator-file.ts'
 import { cliErrors } from '../../errors.ts'
 
-export function usersFile(path: string): UsersFile {
+/** It may list no user only if `hasPassword`, since it would otherwise lock everybody out. */
+export function usersFile(path: string, hasPassword: boolean): UsersFile {
   return {
     path,
     read() {
@@ -17,7 +18,7 @@ export function usersFile(path: string): UsersFile {
         throw cliErrors.users_file({ path, reason: reason === 'ENOENT' ? 'it does not exist' : reason }, error)
       }
       // Any line but a comment names a user, or is an error that the caller reports.
-      if (!/^[ \t]*[^#\s]/m.test(text)) throw cliErrors.users_file({ path, reason: 'it lists no user' })
+      if (!hasPassword && !/^[ \t]*[^#\s]/m.test(text)) throw cliErrors.users_file({ path, reason: 'it lists no user' })
       return text
     },
   }

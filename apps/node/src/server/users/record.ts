@@ -56,6 +56,13 @@ export async function readRecord(
     .value
 }
 
+/** What a registry may receive of a store that has no record. */
+export const noRecord: UsersVersion = { text: '', version: 0 }
+
+export function recordIn(store: Shard['store']): UsersVersion | undefined {
+  return decode([...partsIn({ store }, published)])
+}
+
 export async function swapRecord(router: Router, next: UsersVersion, expectedVersion: number): Promise<boolean> {
   const request: Request = { kind: 'swap', next, expectedVersion }
   return (await router.callSlot<boolean>(slot, serviceName, request, { idempotent: true })).value
@@ -68,7 +75,7 @@ function keyOf(part: number): Buffer {
   return key
 }
 
-function* partsIn({ store }: Shard, at: At): Iterable<Buffer> {
+function* partsIn({ store }: Pick<Shard, 'store'>, at: At): Iterable<Buffer> {
   for (let part = 0; ; part++) {
     const key = keyOf(part)
     const record = store.owner.get(keyspace, key, 0, key.length, at)

@@ -51,9 +51,9 @@ export class UserStore implements SharedUsers {
     )
   }
 
-  isMember(node: string): boolean {
-    const state = this.#cluster?.client.metadata.get('nodes', node)?.state
-    return state !== undefined && state !== 'removed'
+  get members(): string[] {
+    const nodes = [...(this.#cluster?.client.metadata.all('nodes') ?? [])]
+    return nodes.flatMap(([id, { state }]) => (state === 'removed' ? [] : id))
   }
 
   get isStandby(): boolean {

@@ -3,6 +3,7 @@
 import { createHash } from 'node:crypto'
 import { resolve } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
+import type { UsersVersion } from '@orbitkv/access'
 import type { Configuration } from '../../config/load.ts'
 import { isPath } from '../../config/paths.ts'
 
@@ -10,6 +11,8 @@ export interface Running {
   /** The digest of each setting that is not a default. It is empty for one that a variable or flag has set. */
   readonly settings: ReadonlyMap<string, string>
   readonly ports: readonly number[]
+  /** The record of the stored users of a server outside a cluster. */
+  readonly users?: UsersVersion | undefined
 }
 
 /** The names of the settings that a restart would change. */

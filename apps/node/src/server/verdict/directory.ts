@@ -1,18 +1,17 @@
 /** Compares a configuration with what its data directory and its backup target hold. It writes nothing. */
 
 import { dirname, resolve } from 'node:path'
-import { hasCode, OrbitError, second, valueWithoutSecrets } from '@orbitkv/base'
+import type { UsersVersion } from '@orbitkv/access'
+import { hasCode, OrbitError } from '@orbitkv/base'
 import { nodeErrors } from '@orbitkv/cluster/directory'
-import { engineErrors, type SettingsRecord, unlessCorrupt } from '@orbitkv/engine'
+import { engineErrors, unlessCorrupt } from '@orbitkv/engine'
 import { backendOf, prepareFolder } from '@orbitkv/log'
 import { hasStore } from '@orbitkv/log/layout'
 import { SlotMap } from '@orbitkv/routing'
 import { type Disk, realDisk } from '@orbitkv/runtime'
 import type { Configuration, EffectiveValue } from '../../config/load.ts'
-import type { RepositoryOptions } from '../../directory/backup/repository.ts'
 import { isClusterNode } from '../../directory/cluster.ts'
 import { keyAgainstCreation } from '../../directory/creation.ts'
-import { serverRecord } from '../../directory/recorded.ts'
 import {
   assertNoShardLost,
   hasShards,
@@ -23,13 +22,13 @@ import {
   shardsRefusal,
 } from '../../directory/sharded.ts'
 import { cliErrors } from '../../errors.ts'
-import type { Finding, Refusal, Situation } from './verdict.ts'
+import { noRecord } from '../users/record.ts'
+import { harmOf } from './refusals.ts'
+import { assertNoBackups, compareWithTarget } from './target.ts'
+import type { Findings, Refusal, Situation } from './verdict.ts'
 
 const dataKey = 'persistence.mmap.data_dir'
 const directoryKeys = [dataKey, 'persistence.lsm_tree.data_dir', 'persistence.rocksdb.data_dir'] as const
-const listingMsMax = 10 * second
-/** The names at the top of a target that holds backups. */
-const backupName = /^(stores|sets|shard-\d+|[\da-f]{32})\//
 
 /** What a directory holds. */
 interface Stored {
@@ -40,43 +39,49 @@ interface Stored {
 }
 
 interface Facts extends Stored {
-  readonly record: SettingsRecord | undefined
   /** A setting that has lost to another, and names a directory with a store. */
   readonly elsewhere: EffectiveValue | undefined
-  readonly isBackupTargetEmpty: boolean
-  /** The server would create a store, although its backup target holds backups. */
-  readonly hasOtherBackups: boolean
 }
 
-export interface Comparison {
-  readonly refusals: readonly Refusal[]
-  readonly warnings: readonly Finding[]
+export interface Comparison extends Findings {
   /** Whether a server outside a cluster would have several shards. */
   readonly isSharded: boolean
+  /** The record of the stored users. Undefined if it is unknown. */
+  readonly users: UsersVersion | undefined
 }
 
-/**
- * Lists the backup target if the data directory has used it, or if a single server would create its store. A check lists only a
- * directory for the second purpose, because it may run where a bucket cannot be reached.
- */
 export async function compareWithStored(config: Configuration, situation: Situation): Promise<Comparison> {
-  const { env, clock, asker, isNew = false } = situation
+  const { asker, isNew = false, isRunning } = situation
   const facts = factsOf(config)
-  if (facts === undefined || config.get('backup.target') === '' || asker === 'server')
-    return compare(config, facts, isNew)
-  const holds = (isWanted: (key: string) => boolean): Promise<boolean | undefined> =>
-    targetHolds({ config, env, clock }, isWanted)
-  const hadBackups = facts.record?.backupTarget === backupTargetOf(config)
-  const mayList = !isNew && (asker === 'start' || !config.get('backup.target').includes('://'))
-  return compare(
-    config,
-    {
-      ...facts,
-      isBackupTargetEmpty: hadBackups && (await holds((key) => key !== 'lost+found/')) === false,
-      hasOtherBackups: startsEmpty(config, facts) && mayList && (await holds((key) => backupName.test(key))) === true,
-    },
-    isNew,
-  )
+  const found: Findings = { refusals: [], warnings: [], unchecked: [] }
+  const isSharded = isDivided(config) || facts?.sharded !== undefined
+  const isAlone = config.get('cluster.coordinator') === ''
+  let users = isAlone && !holdsStore(facts) ? noRecord : undefined
+  if (facts === undefined) return { ...found, isSharded, users }
+  const [ofLayout, ofCreation] = [layoutRefusal(config, facts), creationRefusal(config, facts, isNew)]
+  if (ofLayout) found.refusals.push({ ...ofLayout, cause: 'layout' })
+  if (ofCreation) found.refusals.push({ ...ofCreation, cause: 'settings' })
+  if (found.refusals.length > 0) return { ...found, isSharded, users }
+  try {
+    if (holdsStore(facts)) await compareWithTarget(config, situation, found)
+    else if (isAlone && !isNew) await assertNoBackups({ ...situation, config })
+  } catch (error) {
+    if (!(error instanceof OrbitError)) throw error
+    const invalid = hasCode(error, 'objects.bad_target') && cliErrors.config_faults({ faults: error.message }, error)
+    // A check may lack the server's credentials, and has steps of its own for a target or key that cannot be opened.
+    if (asker === 'check' && hasCode(error, 'cli.target_unread'))
+      found.unchecked.push(`the backup target, which a start without a store must read: ${error.details.reason}`)
+    else if (asker === 'start' || harmOf(error) === 'an empty store in place of the real one')
+      found.refusals.push({ key: dataKey, error: invalid || error, cause: 'settings' })
+  }
+  if (asker === 'check' && !isAlone)
+    found.unchecked.push('the stored users, and whether the cluster exists: a check does not ask the coordinator')
+  else if (asker === 'check' && users === undefined) {
+    if (!isRunning) users = await (await import('./stores.ts')).readStores(config, situation, found)
+    else if (config.get('backup.target') !== '')
+      found.unchecked.push('whether the store is an old copy: its running server reports that as next-start')
+  }
+  return { ...found, isSharded, users }
 }
 
 /** Why a server outside a cluster cannot open what its directory holds, by the tests that the start itself makes. */
@@ -100,44 +105,13 @@ function isDivided(config: Configuration): boolean {
   return config.get('server.workers') > 1 || config.get('server.shards') > 1
 }
 
-function compare(config: Configuration, facts: Facts | undefined, isNew: boolean): Comparison {
-  const isSharded = isDivided(config) || facts?.sharded !== undefined
-  if (facts === undefined) return { refusals: [], warnings: [], isSharded }
-  const warnings: Finding[] = []
-  if (facts.isBackupTargetEmpty) {
-    const text = `${backupTargetOf(config)} held backups of this store, and was empty at the start; if its volume is not mounted, mount it and restart`
-    warnings.push({ kind: 'backups-lost', key: 'backup.target', text })
-  }
-  const ofLayout = layoutRefusal(config, facts)
-  // A node that is started without its configuration lacks its backup target too, and the coordinator is the cause to name.
-  const ofBackups = ofLayout === undefined ? backupsRefusal(config, facts) : undefined
-  const ofSettings = creationRefusal(config, facts, isNew) ?? ofBackups
-  return {
-    refusals: [
-      ...(ofLayout ? [{ ...ofLayout, cause: 'layout' as const }] : []),
-      ...(ofSettings ? [{ ...ofSettings, cause: 'settings' as const }] : []),
-    ],
-    isSharded,
-    warnings,
-  }
-}
-
-function startsEmpty(config: Configuration, stored: Stored): boolean {
-  return !holdsStore(stored) && config.get('cluster.coordinator') === ''
-}
-
-/** A store does not lose its backups because a line or a variable is missing. */
-function backupsRefusal(config: Configuration, { record }: Facts): Omit<Refusal, 'cause'> | undefined {
-  if (!record?.backupTarget || config.effective('backup.target').origin.kind !== 'default') return undefined
-  return { key: 'backup.target', error: cliErrors.backups_off({ target: record.backupTarget }) }
-}
-
 /** Why a start cannot create the store that its directory lacks. */
 function creationRefusal(config: Configuration, facts: Facts, isNew: boolean): Omit<Refusal, 'cause'> | undefined {
   if (holdsStore(facts)) return undefined
   const path = config.get(dataKey)
   const isAlone = config.get('cluster.coordinator') === ''
-  const key = keyAgainstCreation(config)
+  // A node may only be joining its cluster, and tests this if it would create one.
+  const key = isAlone ? keyAgainstCreation(config) : undefined
   if (key !== undefined && !isNew) return { key, error: cliErrors.store_required({ path, setting: key }) }
   if (facts.elsewhere !== undefined && !isNew) {
     const { value, origin } = facts.elsewhere
@@ -153,7 +127,6 @@ function creationRefusal(config: Configuration, facts: Facts, isNew: boolean): O
     const evidence = `that is only the default for this folder, and ${config.file} lies in another`
     return { key: dataKey, error: cliErrors.store_elsewhere({ path, evidence, remedy: `set ${dataKey} in that file` }) }
   }
-  if (facts.hasOtherBackups) return { key: dataKey, error: otherBackupsError(config) }
   const shards = config.get('server.shards')
   if (!isAlone || shards === 0 || shards >= config.get('server.workers')) return undefined
   return { key: 'server.workers', error: cliErrors.too_few_shards({ path, shards }) }
@@ -196,7 +169,7 @@ function factsOf(config: Configuration): Facts | undefined {
   const elsewhere = [...directoryKeys.flatMap((key) => withReplaced(config.effective(key))), ...besideFile].find(
     ({ value }) => !holdsStore(stored) && value !== '' && holdsStore(storedIn(disk, String(value))),
   )
-  return { ...stored, elsewhere, record: serverRecord(config), isBackupTargetEmpty: false, hasOtherBackups: false }
+  return { ...stored, elsewhere }
 }
 
 function storedIn(disk: Disk, path: string): Stored | undefined {
@@ -215,57 +188,4 @@ function storedIn(disk: Disk, path: string): Stored | undefined {
 
 function holdsStore(stored: Stored | undefined): boolean {
   return stored !== undefined && (stored.isNode || stored.backend !== undefined || stored.sharded !== undefined)
-}
-
-/** The backup target as the record names it. */
-export function backupTargetOf(config: Configuration): string {
-  const target = config.get('backup.target')
-  if (target === 's3://') return target + config.get('persistence.s3.bucket')
-  return target === '' || target.includes('://') ? valueWithoutSecrets(target) : resolve(target)
-}
-
-/** A node must not create a cluster beside other backups, since it could make none. A standby may share its primary's target. */
-export async function checkNewCluster(
-  options: RepositoryOptions & { readonly isNew?: boolean | undefined },
-  hasData: boolean,
-): Promise<void> {
-  const { config, isNew } = options
-  if (isNew || config.get('backup.target') === '' || config.get('region.primary') !== '') return
-  if (!(await targetHolds(options, (key) => backupName.test(key)))) return
-  throw hasData ? cliErrors.target_taken({ target: backupTargetOf(config) }) : otherBackupsError(config)
-}
-
-function otherBackupsError(config: Configuration): OrbitError {
-  const evidence = `${backupTargetOf(config)} holds backups of one`
-  const remedy = "mount the data's volume, restore a backup, set another backup.target"
-  return cliErrors.store_elsewhere({ path: config.get(dataKey), evidence, remedy })
-}
-
-/** Whether the top of the backup target has such a name. Undefined if it fails or is slow, which the backups themselves report. */
-function targetHolds(
-  { config, env, clock }: RepositoryOptions,
-  isWanted: (key: string) => boolean,
-): Promise<boolean | undefined> {
-  const stop = new AbortController()
-  const list = async (): Promise<boolean> => {
-    const { Repository } = await import('../../directory/backup/repository.ts')
-    // `workerCount` keeps the calls off this thread, which a hung volume would block.
-    const repository = await Repository.open({ config, env, clock, workerCount: 1 }, '--to')
-    try {
-      for await (const key of repository.top.objects.list('', { shallow: true, signal: stop.signal }))
-        if (isWanted(key)) return true
-      return false
-    } finally {
-      repository.close()
-    }
-  }
-  return new Promise((settle) => {
-    const timer = clock.after(listingMsMax, () => {
-      stop.abort()
-      settle(undefined)
-    })
-    void list()
-      .then(settle, () => settle(undefined))
-      .finally(() => timer.cancel())
-  })
 }

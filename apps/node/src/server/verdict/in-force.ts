@@ -1,5 +1,5 @@
 /**
- * Records a running server's settings and ports in its data directory, for `orbit config check`. The record of release 0.10.0
+ * Records a running server's settings, ports and stored users in its data directory, for `orbit config check`. The record of release 0.10.0
  * also lists what commands have revoked, which the first start must not give back. Spec: docs/formats/in-force-v1.md
  */
 
@@ -22,7 +22,7 @@ const existence = digestOf('user')
 
 interface Stored {
   readonly format: number
-  readonly running?: { settings: [string, string][]; ports: number[] }
+  readonly running?: { settings: [string, string][]; ports: number[]; users?: Running['users'] }
   readonly revoked: [string, string[]][]
 }
 
@@ -35,7 +35,7 @@ function pathOf(config: Configuration): string | undefined {
 /** Undefined if no server runs, or its record is unreadable, damaged or of another format. */
 export function readRunning(config: Configuration): Running | undefined {
   const running = readStored(pathOf(config))?.running
-  return running && { settings: new Map(running.settings), ports: running.ports }
+  return running && { ...running, settings: new Map(running.settings) }
 }
 
 /** Without `running`, it removes the record. */
@@ -43,7 +43,7 @@ export async function recordRunning(config: Configuration, running: Running | un
   const path = pathOf(config)
   if (path === undefined) return
   if (running === undefined) return rm(path, { force: true })
-  const listed = { settings: [...running.settings], ports: running.ports }
+  const listed = { ...running, settings: [...running.settings] }
   const temporary = `${path}.tmp`
   await rm(temporary, { force: true })
   const bytes = encodeCheckedJson({ format: formatVersion, running: listed, revoked: [] })

@@ -14,6 +14,7 @@ import { createAccessRegistry } from '@orbitkv/redis'
 import type { Clock } from '@orbitkv/runtime'
 import type { ConfigPath } from '../../config/keys.ts'
 import type { Configuration, Env } from '../../config/load.ts'
+import { cliErrors } from '../../errors.ts'
 import { accessOf } from '../access.ts'
 import { portsOf } from '../listener.ts'
 import type { Warning } from '../monitoring/warnings.ts'
@@ -37,11 +38,20 @@ export interface Finding extends Warning {
   readonly key: ConfigPath
 }
 
+/** What the steps that read the data directory and the backup target add to. */
+export interface Findings {
+  readonly refusals: Refusal[]
+  readonly warnings: Finding[]
+  readonly unchecked: string[]
+}
+
 export interface Verdict {
   /** The next start succeeds if there is none, and the configuration has no faults. */
   readonly refusals: readonly Refusal[]
   /** What is wrong with the data directory or the backups, although a start succeeds. */
   readonly ofStorage: readonly Finding[]
+  /** What a start would look at, but could not be read, with the reason. */
+  readonly unchecked: readonly string[]
   /** The ports of the running server if it asks, and otherwise those of the next start. */
   readonly entrances: readonly Entrance[]
   /** Undefined unless a running server's state is known. */
@@ -61,12 +71,14 @@ export type Examine = <Result>(part: Part, find: () => Result | Promise<Result>)
 export interface Situation {
   readonly env: Env
   readonly clock: Clock
-  /** A check may run the user's code, and a server must not touch the backup target. */
+  /** Only a check may run the user's code, and open the stores. */
   readonly asker: 'check' | 'start' | 'server'
   /** Default: every part runs. */
   readonly examine?: Examine
   /** What a running server has in force. */
   readonly inForce?: Running | undefined
+  /** Whether a server has the data directory open. `inForce` then has its stored users. */
+  readonly isRunning?: boolean
   /** Whether the operator has accepted an empty store, with `--new`. */
   readonly isNew?: boolean
   /** The server that asks. */
@@ -78,11 +90,17 @@ export interface Situation {
 export async function verdictOf(config: Configuration, situation: Situation): Promise<Verdict> {
   const { env, examine = async (_, find) => find(), inForce, running, heldPorts } = situation
   const { refusals, users } = await readFiles(config, situation.asker === 'check', examine)
-  if (users?.isOpenToAll) refusals.push(...openHostRefusals(config))
   if (users !== undefined && running === undefined) refusals.push(...revokedRefusals(config, users))
   // The remaining parts would mislead on the defaults that stand in for invalid settings.
   const isValid = config.faults.length === 0
   const stored = isValid ? await examine({ name: 'directory' }, () => compareWithStored(config, situation)) : undefined
+  const record = stored?.users ?? (situation.isRunning ? inForce?.users : undefined)
+  if (record !== undefined) users?.receive(record)
+  // A node needs a declared login beyond loopback, whatever is stored.
+  if (users?.isOpenToAll && (record !== undefined || config.get('cluster.coordinator') !== ''))
+    refusals.push(...openHostRefusals(config))
+  if (record !== undefined && users?.admitsNobody)
+    refusals.push({ key: 'redis.requirepass', error: cliErrors.no_login(), cause: 'access' })
   const ports = portsOf(config, stored?.isSharded ?? false)
   if (stored !== undefined) refusals.push(...stored.refusals, ...listenerRefusals(config, ports))
   const ofMachine = async (): Promise<Refusal[]> => {
@@ -95,7 +113,8 @@ export async function verdictOf(config: Configuration, situation: Situation): Pr
   const entrances = (running ? portsOf(running.config, false) : ports).map((port) =>
     entranceOf(port, present.config, present.registry),
   )
-  return { refusals, ofStorage: stored?.warnings ?? [], entrances, changes: inForce && changesOf(config, inForce) }
+  const { warnings: ofStorage = [], unchecked = [] } = stored ?? {}
+  return { refusals, ofStorage, unchecked, entrances, changes: inForce && changesOf(config, inForce) }
 }
 
 /** Reads each file that the configuration names, with the reader of a start. */

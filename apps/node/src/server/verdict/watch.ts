@@ -52,15 +52,27 @@ export function start(worker: WorkerContext): Component {
   }
   onReload(worker, () => void reload())
   const ports = portsOf(config, layout.kind === 'sharded').map(({ port }) => port)
-  const record = (running: Running | undefined): Promise<void> =>
-    recordRunning(config, running).catch((error: unknown) =>
-      logger.log('warn', 'cannot record the settings in force, so `orbit config check` will not know them', error),
-    )
+  const writes = new Mutex()
+  const record = (running: () => Running | undefined): Promise<void> =>
+    writes
+      .run(() => recordRunning(config, running()))
+      .catch((error: unknown) =>
+        logger.log('warn', 'cannot record the settings in force, so `orbit config check` will not know them', error),
+      )
   return {
     async joined() {
-      worker.onStop(() => record(undefined))
-      watch.inForce = { settings: settingsOf(config), ports }
-      await record(watch.inForce)
+      const registry = worker.shared(accessRegistry)
+      const settings = settingsOf(config)
+      let version: number | undefined
+      const update = async (): Promise<void> => {
+        if (version === registry.version) return
+        version = registry.version
+        watch.inForce = { settings, ports, users: layout.kind === 'cluster' ? undefined : registry.record }
+        await record(() => watch.inForce)
+      }
+      worker.onStop(() => record(() => undefined))
+      if (layout.kind !== 'cluster') worker.onStop(registry.users.subscribe(() => void update()))
+      await update()
       void report()
     },
   }
@@ -152,7 +164,8 @@ class VerdictWatch {
     this.#obstacles = { configuration, directory }
     const examine: Examine = (part, find) => this.#examine(part, find)
     const running = inForce && { config, registry: this.#worker.shared(accessRegistry) }
-    const situation = { env, clock, examine, running, inForce, heldPorts: inForce?.ports }
+    const isRunning = next.get(dataKey) === config.get(dataKey)
+    const situation = { env, clock, examine, running, inForce, isRunning, heldPorts: inForce?.ports }
     try {
       this.#verdict = await verdictOf(next, { ...situation, asker: 'server' })
       this.#failure = undefined

@@ -1,8 +1,8 @@
 /** `orbit backup adopt`: makes a store, a sharded directory or a cluster the owner of a backup target. */
 
-import { assertNotBehind, revisionStepAt, seenIn } from '@orbitkv/backup'
+import { assertNotBehind, assertOwnerStopped, revisionStepAt, seenIn } from '@orbitkv/backup'
 import { hasCode, OrbitError } from '@orbitkv/base'
-import { realDisk } from '@orbitkv/runtime'
+import { placeOf, realDisk } from '@orbitkv/runtime'
 import type { Store } from 'orbitkv'
 import { type Repository, storeIdOf } from '../../../directory/backup/repository.ts'
 import { isClusterNode } from '../../../directory/cluster.ts'
@@ -23,6 +23,7 @@ export async function adopt(context: Context, repository: Repository): Promise<n
   const directory = named === undefined ? await readDirectory(config) : undefined
   const stores = directory && (await compareStores(context, repository, directory))
   const id = named ?? directory!.sharded?.nodeId ?? stores![0].storeId
+  await assertMayTakeOver(context, repository, directory && placeOf(directory.path))
   const { owner, predecessors } = await repository.ownership.transfer(id)
   const revisions = stores?.some(({ isBehind }) => isBehind) ? await leaveHistory(context, repository, directory!) : []
   const former = predecessors.map((store) => ({ store }))
@@ -39,9 +40,15 @@ export async function adopt(context: Context, repository: Repository): Promise<n
   return exitCodes.ok.code
 }
 
+/** `place` is that of the directory which takes over, if its own server may have been the owner. */
+export async function assertMayTakeOver({ args, clock }: Context, { top }: Repository, place?: string): Promise<void> {
+  if (!args.on('force')) await assertOwnerStopped(top, clock, place)
+}
+
 /** For `orbit restore --take-over`, once the restore is complete. `source` is the set that it was restored from. */
-export async function takeOver(repository: Repository, owner: string, source: string): Promise<void> {
+export async function takeOver(context: Context, repository: Repository, owner: string, source: string): Promise<void> {
   try {
+    await assertMayTakeOver(context, repository)
     await repository.ownership.transfer(owner, source)
   } catch (error) {
     if (error instanceof OrbitError)

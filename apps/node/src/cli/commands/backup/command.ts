@@ -29,6 +29,12 @@ const storeFlag: Flag = {
   help: 'The store, sharded directory or cluster to use instead of the owner of the target; see `orbit backup list`.',
 }
 
+const forceFlag: Flag = {
+  name: 'force',
+  kind: 'switch',
+  help: 'Take the target over although its owner has shown a sign of life within two archive intervals.',
+}
+
 export const backupCommand: Command = {
   name: 'backup',
   summary: 'create, list, verify or prune backups',
@@ -66,6 +72,7 @@ export const backupCommand: Command = {
     },
     keyFileFlag,
     storeFlag,
+    forceFlag,
     ...commonFlags,
   ],
   examples: [
@@ -108,8 +115,9 @@ export const restoreCommand: Command = {
     {
       name: 'take-over',
       kind: 'switch',
-      help: 'Make the restored store the owner of the target, so that it can back up there. The original no longer can, so leave this out for a rehearsal.',
+      help: 'Make the restored store the owner of the target, so that it can back up there. The original no longer can, so it must have stopped.',
     },
+    forceFlag,
     { name: 'cluster', kind: 'switch', help: "Restore this node's part of a new cluster." },
     ...clusterServeFlags,
     keyFileFlag,

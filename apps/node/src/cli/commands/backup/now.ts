@@ -1,10 +1,10 @@
 /** `orbit backup now`: backs up a data directory, or asks a running server to back itself up. */
 
 import { access, constants } from 'node:fs/promises'
-import { assertNotBehind, backUp, backupErrors, Chain } from '@orbitkv/backup'
+import { assertNotBehind, backUp, backupErrors, Chain, SignOfLife } from '@orbitkv/backup'
 import { formatBytes, hasCode } from '@orbitkv/base'
 import { describeBackup, holdShard, type StoreBackup } from '@orbitkv/restore'
-import { realDisk } from '@orbitkv/runtime'
+import { placeOf, realDisk } from '@orbitkv/runtime'
 import { type Repository, storeIdOf } from '../../../directory/backup/repository.ts'
 import { isClusterNode, nodeDirectoryError } from '../../../directory/cluster.ts'
 import { storeRecord, validOptions } from '../../../directory/recorded.ts'
@@ -30,6 +30,12 @@ export async function backUpDirectory(context: Context, repository: Repository):
   let set = sharded?.nodeId
   let claimed: Promise<unknown> | undefined
   const purpose = (await isWritable(path)) ? 'change' : 'read'
+  const claimFor = async (owner: string): Promise<unknown> => {
+    // A read-only snapshot has no writes of its own.
+    const writer = { disk: realDisk(), directory: path, place: placeOf(path) }
+    if (purpose === 'change') await new SignOfLife(repository.top, clock, writer).check(owner)
+    return repository.ownership.claim(owner)
+  }
   const chains = new Map<string, Chain>()
   // An old copy may be behind in one shard only, and must write to none.
   if (directory.stores.length > 1) {
@@ -44,7 +50,7 @@ export async function backUpDirectory(context: Context, repository: Repository):
   const stores = await eachStore(context, directory, purpose, async (store, location) => {
     const storeId = await storeIdOf(store)
     set ??= storeId
-    const claim = (): Promise<unknown> => (claimed ??= repository.ownership.claim(set!))
+    const claim = (): Promise<unknown> => (claimed ??= claimFor(set!))
     if (location.directory !== '') await claim()
     const slots = sharded && { slots: sharded.slots.toJSON() }
     if (location.directory !== '') await repository.top.writeMember({ set, ...location, storeId, ...slots })

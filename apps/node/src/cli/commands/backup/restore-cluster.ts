@@ -1,7 +1,6 @@
 /** `orbit restore --cluster`: restores this node's part of a new cluster, together with the other nodes. */
 
 import { rm } from 'node:fs/promises'
-import { hostname } from 'node:os'
 import { type Moment, WithheldObjects } from '@orbitkv/backup'
 import { formatBytes, formatDuration, messageOf } from '@orbitkv/base'
 import { etcdStoreOptions } from '@orbitkv/etcd'
@@ -20,6 +19,7 @@ import { tierErrors } from '@orbitkv/tiering'
 import { open, type Store, tiersOf } from 'orbitkv'
 import { storeOptions } from '../../../config/store-options.ts'
 import { openColdTier, Repository } from '../../../directory/backup/repository.ts'
+import { nodeIdOf } from '../../../directory/cluster.ts'
 import { total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
 import { clientOptions } from '../../../server/cluster/connect.ts'
@@ -27,7 +27,7 @@ import { shareOfMachine } from '../../../server/components/shards.ts'
 import { counted, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
-import { takeOver } from './adopt.ts'
+import { assertMayTakeOver, takeOver } from './adopt.ts'
 import { verifyCold } from './verify.ts'
 
 const coldProbesMax = 3
@@ -39,7 +39,7 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
     throw cliErrors.flag_needs_flag({ flag: '--cluster', other: '--coordinator (cluster.coordinator)' })
   const path = config.get('persistence.mmap.data_dir')
   const size = config.get('cluster.size')
-  const node = config.get('node.id') || hostname()
+  const node = nodeIdOf(config)
   const peer = { host: config.get('cluster.advertise') || config.get('cluster.host'), port: config.get('cluster.port') }
   const unchecked = new Set<string>()
   const losses: Loss[] = []
@@ -61,6 +61,9 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
     remove: (directory) => rm(directory, { recursive: true, force: true }),
     setId: args.text('store'),
     async checkSource(set) {
+      // A node that is restored late finds the other nodes of its own cluster running.
+      if (args.on('take-over') && (await repository.ownership.read())?.owner === set.id)
+        await assertMayTakeOver(context, repository)
       // It refuses a time that the backups do not cover.
       if (moment !== undefined && 'time' in moment)
         await resolveSetMoment({ repository, set, moment }, undefined, () => {})
@@ -89,7 +92,7 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
       result.shards.length > 0 &&
       (await repository.ownership.read())?.owner !== result.cluster
     )
-      await takeOver(repository, result.cluster, (await pickSet(repository, args.text('store'), moment)).id)
+      await takeOver(context, repository, result.cluster, (await pickSet(repository, args.text('store'), moment)).id)
     return result
   }
   const { cluster, shards, ...restored } = await run().finally(() => {

@@ -33,6 +33,8 @@ export async function backup(context: Context): Promise<number> {
   const { args } = context
   const action = args.operand(0) ?? 'now'
   if (action !== 'now' && args.typed('url')) throw cliErrors.flags_conflict({ first: action, second: '--url' })
+  if (action !== 'adopt' && args.typed('force'))
+    throw cliErrors.flag_not_here({ flag: '--force', what: `orbit backup ${action}` })
   const url =
     action === 'now' && (args.typed('url') || !args.typed('to'))
       ? (serverUnlessLocal(context, 'redis') ?? ownNodeUrl(context, 'redis'))

@@ -7,7 +7,7 @@ import { type BackupFault, markDamaged } from '@orbitkv/backup'
 import { formatBytes } from '@orbitkv/base'
 import type { HeldColdObject } from '@orbitkv/engine'
 import { waitingOutFailures } from '@orbitkv/objects'
-import { describeLoss, pickSet, type RestorePoint, verifySet } from '@orbitkv/restore'
+import { describeLoss, listSets, pickSet, type RestorePoint, verifySet, verifyStores } from '@orbitkv/restore'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import { checkColdObjects } from '@orbitkv/tiering'
 import { openColdTier, type Repository, scheduleConfig } from '../../../directory/backup/repository.ts'
@@ -26,12 +26,27 @@ export async function verify(context: Context, repository: Repository): Promise<
   const lagMs = 2 * scheduleConfig(context.config).archiveEvery
   const startProgress = (where: string) => byteProgress(context, `checking ${where}`)
   const verified = await verifySet(repository, set, startProgress, context.clock.now() - lagMs, lagMs)
-  const { reports, points, losses = [], warnings = [] } = verified
+  const { points, losses = [], warnings = [] } = verified
+  const reports = [...verified.reports]
+  const faults = [...verified.faults]
+  const unchecked: string[] = []
+  const others = args.typed('store') ? [] : (await listSets(repository)).filter(({ id }) => id !== set.id)
+  const { owner, predecessors = [] } = (others.length > 0 && (await repository.ownership.read())) || {}
+  for (const other of others) {
+    if (other.id !== owner && !predecessors.includes(other.id)) {
+      unchecked.push(`the backups of store ${other.id}, which has never owned the target: name it with --store`)
+      continue
+    }
+    // The end of a former owner's backups is as its last moment left it, and a new owner's have only begun.
+    const former = await verifyStores(repository, other, startProgress)
+    reports.push(...former.reports)
+    faults.push(...former.faults)
+  }
   for (const { directory, damaged } of reports) await markDamaged(repository.at(directory), damaged)
   const coldObjects = new Map(reports.flatMap((report) => report.coldObjects.map((object) => [object.id, object])))
   const cold = await verifyCold(context, [...coldObjects.values()])
-  const faults = [...verified.faults, ...cold.faults]
-  const unchecked = cold.unchecked
+  faults.push(...cold.faults)
+  unchecked.push(...cold.unchecked)
   const backupsUnchecked = total(reports, 'backupsUnchecked')
   if (backupsUnchecked > 0) {
     unchecked.push(
@@ -60,7 +75,7 @@ export async function verify(context: Context, repository: Repository): Promise<
     return ok ? exitCodes.ok.code : exitCodes.damage.code
   }
   const plan = [...points.map(pointLine), ...losses.map(describeLoss), ...warnings]
-  const isOnlyBehind = faults.length > 0 && points.length > 0 && cold.faults.length === 0
+  const isOnlyBehind = faults.length > 0 && points.length > 0 && faults.length === verified.faults.length
   await output.lines([
     ...(faults.length > 0 ? plan : []),
     ...faults.map(({ object, file, problem }) => `${object}${file && ` (of ${file})`}: ${problem}`),

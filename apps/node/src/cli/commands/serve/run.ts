@@ -1,18 +1,19 @@
 /** `orbit serve`: starts the server, prints its addresses, and shuts it down gracefully. */
 
-import { formatDuration, OrbitError } from '@orbitkv/base'
+import { formatDuration } from '@orbitkv/base'
 import { DiskMonitor, keepAllocatorTrimmed, realDisk, realNetwork, type Timer } from '@orbitkv/runtime'
 import { recordDataDirectory } from '../../../config/image.ts'
 import { unusedKeyWarnings } from '../../../config/unused-keys.ts'
 import { privateTmpErrors, unwritableSettings } from '../../../config/written-paths.ts'
 import { allowingCreation } from '../../../directory/creation.ts'
 import type { NodeOptions } from '../../../server/component.ts'
-import { openDataDirectory, withStoredBackend } from '../../../server/data-directory.ts'
+import { openDataDirectory, withStoredBackend, withStoredNodeId } from '../../../server/data-directory.ts'
 import { fitHeapsToBudget } from '../../../server/heap-budget.ts'
 import { makeLogger } from '../../../server/log.ts'
 import { prioritizeEventLoops } from '../../../server/loop-priority.ts'
 import { requestReload } from '../../../server/reload.ts'
 import { startServer } from '../../../server/server.ts'
+import { harmOf } from '../../../server/verdict/refusals.ts'
 import { type Examine, verdictOf } from '../../../server/verdict/verdict.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
@@ -26,7 +27,7 @@ export async function serve(given: Context): Promise<number> {
   const isNew = given.args.on('new')
   const context = {
     ...given,
-    config: withStoredBackend(isNew ? allowingCreation(given.config) : given.config, realDisk()),
+    config: withStoredNodeId(withStoredBackend(isNew ? allowingCreation(given.config) : given.config, realDisk())),
   }
   const { config, clock, env, interrupts, notes } = context
   const logger = makeLogger({
@@ -43,7 +44,7 @@ export async function serve(given: Context): Promise<number> {
   const verdict = await verdictOf(config, { env, clock, asker: 'start', isNew, examine: beforeStart })
   const { refusals, ofStorage: startWarnings } = verdict
   for (const { error, cause } of refusals) {
-    if (cause === 'settings' && error instanceof OrbitError) throw error
+    if (cause === 'settings' && harmOf(error) !== undefined) throw error
     // The start meets the other refusals itself, with their own errors. That of a port does not name the other listener.
     if (cause === 'settings') logger.log('error', error.message)
   }
