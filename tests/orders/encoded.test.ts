@@ -42,8 +42,8 @@ function randomCommand(random: Random): Command {
   return random.pick<Command>([
     { type: 'place', instrument, user, clientOrderId, side, price, quantity, data },
     { type: 'place', instrument, user, clientOrderId, side, price: '100', quantity: '9', expiresAt: 2 ** 44 },
-    { type: 'amend', instrument, id: id(), price, version },
-    { type: 'reduce', instrument, user, clientOrderId, quantity, version },
+    { type: 'amend', instrument, id: id(), price, ...(version && { version }) },
+    { type: 'reduce', instrument, user, clientOrderId, quantity, ...(version && { version }) },
     { type: 'fill', instrument, id: id(), user, quantity, reportId: `r${id()}` },
     {
       type: 'trade',
@@ -53,9 +53,9 @@ function randomCommand(random: Random): Command {
       sellId: id(),
       price: '100',
       quantity: '1',
-      sellVersion: version,
+      ...(version && { sellVersion: version }),
     },
-    { type: random.pick(['cancel', 'expire'] as const), instrument, id: id(), version },
+    { type: random.pick(['cancel', 'expire'] as const), instrument, id: id(), ...(version && { version }) },
   ])
 }
 

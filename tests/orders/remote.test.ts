@@ -23,7 +23,9 @@ async function transcript(orders: RemoteOrders): Promise<unknown[]> {
     return undefined
   }
   const steps: ([string, ...unknown[]] | (() => Promise<unknown>))[] = [
-    ['place', { ...placement('a', { data: 'GTC', expiresAt: 2 ** 44 }), type: 'limit', strategy: 'grid' }],
+    ['place', { ...placement('a', { data: 'GTC', expiresAt: 2 ** 44 }), type: 'limit' }],
+    ['place', { ...placement('x'), tif: 'IOC' }],
+    ['cancel', { ...target, version: undefined }],
     [
       'execute',
       [placement('b', { side: 'sell' }), placement('x', { price: 1 as never }), null, placement('x', { price: '0.5' })],
@@ -72,6 +74,8 @@ async function transcript(orders: RemoteOrders): Promise<unknown[]> {
     ['halt', 'ADDED'],
     ['resume', 'BTC'],
     ['listOpen', { user, limit: 1 }],
+    ['listOpen', { user, instrument: undefined, cursor: null }],
+    ['snapshot', { ...BTC, cursor: '' }],
     ['expire', target],
     ['cancelAll', {}],
     ['cancelAll', BTC],

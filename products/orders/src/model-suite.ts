@@ -214,7 +214,7 @@ export class Model {
       ...(old ? { ...known, ...(random.chance(2) ? { id: old.id } : { clientOrderId: old.clientOrderId }) } : fresh),
       quantity: type === 'cancel' || type === 'expire' ? undefined : quantity,
       price: type !== 'amend' ? undefined : old && random.chance(2) ? old.price : price,
-      version: random.chance(4) ? random.between(1, 2) : isTaking ? (old?.version ?? 1) : undefined,
+      ...(random.chance(4) ? { version: random.between(1, 2) } : isTaking && { version: old?.version ?? 1 }),
     }
   }
 

@@ -88,7 +88,8 @@ test('a fill or reduction needs a report id or a version', async (t) => {
 test('a report id belongs to its order, and means nothing to other commands', async (t) => {
   const { orders } = (await setUp(t)).embedded
   const own = { reportId: 7, allowLate: 'no' }
-  await orders.place({ ...placement('b', { side: 'sell' }), ...own })
+  await assert.rejects(orders.place({ ...placement('b'), ...own }), code('bad_request'))
+  await orders.place(placement('b', { side: 'sell' }))
   await orders.trade({ instrument: 'BTC', tradeId: 'x', buyId: 1, sellId: 2, price: '100', quantity: '1' })
   for (const id of [1, 2])
     assert.equal((await orders.fill({ ...first, id, quantity: '0.5', reportId: 'x' })).duplicate, false)

@@ -182,7 +182,7 @@ export interface ActiveQuery {
 export interface SnapshotQuery {
   readonly instrument: string
   /** The `next` of the previous page. */
-  readonly cursor?: string | undefined
+  readonly cursor?: string | null | undefined
   /** Default: 1,000. */
   readonly limit?: number | undefined
 }
@@ -250,7 +250,7 @@ export interface ListQuery {
   /** The time at which the list ends, which is not included. */
   readonly to?: number | undefined
   /** The `next` of the previous page. */
-  readonly cursor?: string | undefined
+  readonly cursor?: string | null | undefined
   /** Default: 100. Maximum: 1,000. */
   readonly limit?: number | undefined
 }

@@ -263,7 +263,13 @@ export class Session {
       const { type } = command
       if (operatorCommands.some((one) => one === type)) this.#requireOperator(`${type} orders`)
       if (type !== 'trade') command.user = this.#userFor(command.user, type !== 'place' && isByIdAlone(command))
-      if (command.user === undefined) Reflect.deleteProperty(command, 'user')
+      // A decoded message has its absent fields as undefined, which the store refuses.
+      for (const field of type === 'trade'
+        ? ['buyVersion', 'sellVersion']
+        : type === 'place'
+          ? []
+          : ['user', 'version'])
+        if (Reflect.get(command, field) === undefined) Reflect.deleteProperty(command, field)
       instruments.add(command.instrument)
     }
     for (const instrument of instruments) this.#authorize('write', instrument)

@@ -116,7 +116,7 @@ export async function listPage<Value>(
   const limit = integerIn('limit', query.limit ?? 100, 1, limits.historyOrdersMax)
   const from = integerIn('from', query.from ?? 0, 0, u48Max)
   const end = { time: integerIn('to', query.to ?? u48Max, 0, u48Max), instrument: lastInstrument, sequence: 0 }
-  let after = query.cursor === undefined ? end : [end, parseCursor(query.cursor)].sort(compare)[1]!
+  let after = (query.cursor ?? '') === '' ? end : [end, parseCursor(query.cursor!)].sort(compare)[1]!
   const values: Value[] = []
   for (let round = 0; round < roundsMax && values.length < limit; round++) {
     // One row more than the page tells whether another page follows.

@@ -197,9 +197,9 @@ export function snapshotOf(book: Book, { instrument: name, cursor, limit = 1000 
   const instrument = book.instruments.loaded(name)
   integerIn('limit', limit, 1, limits.pageOrdersMax)
   const { sequence, position } =
-    cursor === undefined
+    (cursor ?? '') === ''
       ? { sequence: instrument.counters.sequence, position: undefined }
-      : parseCursor(cursor, instrument)
+      : parseCursor(cursor!, instrument)
   const rows: number[] = []
   const untilMs = book.hiddenUntilMs()
   const visit = (row: number): boolean => instrument.open.expiries.isDue(row, untilMs) || rows.push(row) <= limit

@@ -1,9 +1,9 @@
 /**
  * Checks the names of the fields in callers' arguments, and fails with `orders.bad_request`.
  *
- * A filter may have no field that the store does not know, since it would select too much. A command or a reference to an
- * order may be the caller's own object. There an unknown field is refused only if the caller seems to expect it to take
- * effect: it misspells a field that is missing, or it is a term of an order that this call would ignore.
+ * A filter may have no field that the store does not know, since it would select too much. Nor may a placement, whose order
+ * would lack that term. Any other command, or a reference to an order, may be the caller's own object. There an unknown field
+ * is refused only if it misspells a field that is missing, or if it is a term of an order that this call would ignore.
  */
 
 import { nearest } from '@orbitkv/base'
@@ -55,6 +55,8 @@ export function reportValueOf(command: object, field: string): string | boolean 
 
 const folded = (field: string): string => field.toLowerCase().replace(/[_-]/g, '')
 const returnedFields = new Set([...terms, 'filled', 'remaining'])
+/** What else an order or an acknowledgement of the store has. */
+const progressFields = ['state', 'createdAt', 'updatedAt', 'priority', 'sequence', 'duplicate']
 /** The store's own terms, and the common ones that only a matcher can honour. */
 const orderTerms = new Set(
   [...returnedFields, ...tradeTerms, 'timeInForce', 'postOnly', 'reduceOnly', 'stopPrice', 'triggerPrice'].map(folded),
@@ -85,14 +87,24 @@ export function assertFields(value: unknown, kind: ArgumentKind): void {
   for (const field in value) assertField(value, field, kind)
 }
 
+/** A list needs its `user`, and so stays within that user's orders without an instrument. */
+const restrictingFields: Partial<Record<ArgumentKind, readonly string[]>> = {
+  get: ['user', 'instrument'],
+  order: ['user', 'instrument', 'version'],
+  trade: ['buyVersion', 'sellVersion'],
+  cancelAll: ['user', 'instrument', 'side'],
+  active: ['user'],
+  list: ['user'],
+}
+
 /** Refuses a field that restricts a call if it is undefined, as `user: session.user` is for a guest. */
 export function assertDefined(value: unknown, kind: ArgumentKind): void {
-  if (typeof value !== 'object' || value === null || kind === 'trade') return
-  const { user, instrument, side } = value as Record<string, unknown>
-  const expected = 'given a value or left out, not undefined'
-  if (user === undefined && 'user' in value) throw badRequest('user', expected)
-  if (instrument === undefined && 'instrument' in value) throw badRequest('instrument', expected)
-  if (kind === 'cancelAll' && side === undefined && 'side' in value) throw badRequest('side', expected)
+  if (typeof value !== 'object' || value === null) return
+  const given = value as Record<string, unknown>
+  for (const field of restrictingFields[kind] ?? restrictingFields.get!) {
+    if (given[field] !== undefined || !(field in value) || (field === 'version' && given.type === 'place')) continue
+    throw badRequest(field, 'given a value or left out, not undefined')
+  }
 }
 
 export function assertField(value: object, field: string, kind: ArgumentKind): void {
@@ -110,6 +122,8 @@ export function assertField(value: object, field: string, kind: ArgumentKind): v
   const synonym = (kind === 'order' || kind === 'trade' ? synonyms : filterSynonyms).get(name)
   const meant = known.find((one) => given[one] === undefined && (one === synonym || misspells(name, one.toLowerCase())))
   if (meant !== undefined) throw badRequest(field.slice(0, 64), `spelled ${meant}`)
+  if (kind === 'order' && given.type === 'place' && !(progressFields.includes(field) && isReturned(value)))
+    throw badRequest(field.slice(0, 64), "left out, or be put into the order's data")
   if (isFilter || orderTerms.has(name))
     throw badRequest(field.slice(0, 64), `left out; the fields here are ${known.join(', ')}`)
   checkReportField(value, field)

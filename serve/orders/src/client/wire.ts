@@ -22,7 +22,8 @@ type Submit = typeof ordersMethods.submit
 
 /** The fields in which the embedded store takes null for the default. */
 const nullableFields: Partial<Record<ArgumentKind, readonly string[]>> = {
-  list: ['from', 'to', 'limit'],
+  list: ['from', 'to', 'cursor', 'limit'],
+  snapshot: ['cursor'],
   orderHistory: ['before', 'limit'],
   executions: ['after', 'limit'],
   events: ['after'],
