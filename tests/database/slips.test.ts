@@ -55,7 +55,7 @@ function put(state: State, key: unknown, value: unknown, options: unknown): void
 }
 
 function merge(state: State, key: unknown, change: unknown, options: unknown): unknown {
-  optionsOf(options, lifetime)
+  optionsOf(options, { ...lifetime, ttl: (ttl) => ttl === null || lifetime.ttl(ttl) })
   const value = need<(value: unknown) => unknown>(change, typeof change === 'function')(state.get(keyOf(key)))
   return state.set(keyOf(key), value) && value
 }
@@ -89,7 +89,7 @@ interface Method {
 
 function listings(isIndex: boolean, [low, high]: unknown[]) {
   const calls = [[{ gte: low, lt: high, reverse: true, limit: 5 }], [{ prefix: low }]]
-  const cursor = (value: unknown) => value === undefined
+  const cursor = (value: unknown) => value === undefined || value === null
   return {
     range: { calls, model: (state, range) => rangeOf(state, range, isIndex) },
     count: { calls, model: (state, range) => rangeOf(state, range, isIndex).length },
@@ -113,7 +113,7 @@ const reads = {
 
 const indexReads = {
   ...listings(true, [1, 3]),
-  get: { calls: [[1]], model: (state, key) => rangeOf(state, { prefix: key }, true)[0] },
+  get: { calls: [[1]], model: (state, key) => rangeOf(state, { prefix: need(key, key !== null) }, true)[0] },
 } satisfies Record<string, Method>
 
 const bufferedWrites = {

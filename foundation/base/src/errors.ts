@@ -18,22 +18,26 @@ export interface ErrorSpec {
 
 export type ErrorDetails = Readonly<Record<string, string | number | boolean | undefined>>
 
+type Issues = readonly { readonly path: readonly PropertyKey[]; readonly message: string }[]
+type GivenDetails = Readonly<Record<string, ErrorDetails[string] | Issues>>
+
 /** An error with a stable `code` of the form `area.name`. The codes are listed in docs/errors.md. */
 export class OrbitError extends Error {
   override readonly name = 'OrbitError'
   readonly code: string
   readonly retry: Retry
-  readonly details: ErrorDetails
+  /** `store.invalid_value` also has `issues`, each with the path of its field. */
+  readonly details: ErrorDetails & { readonly issues?: Issues }
 
-  constructor(code: string, spec: ErrorSpec, details: ErrorDetails, cause?: unknown) {
+  constructor(code: string, spec: ErrorSpec, details: GivenDetails, cause?: unknown) {
     super(fill(spec.text, details), cause === undefined ? undefined : { cause })
     this.code = code
     this.retry = spec.retry
-    this.details = details
+    this.details = details as this['details']
   }
 }
 
-type ErrorMaker = (details?: ErrorDetails, cause?: unknown) => OrbitError
+type ErrorMaker = (details?: GivenDetails, cause?: unknown) => OrbitError
 
 export type ErrorTable<Names extends string> = Readonly<Record<Names, ErrorMaker>> & {
   readonly area: string
@@ -55,7 +59,7 @@ export function hasCode(error: unknown, code: string): boolean {
   return isError(error) && (error as { code?: unknown }).code === code
 }
 
-function fill(text: string, details: ErrorDetails): string {
+function fill(text: string, details: GivenDetails): string {
   return text.replace(/\{(\w+)\}/g, (whole, name: string) =>
     Object.hasOwn(details, name) ? String(details[name]) : whole,
   )

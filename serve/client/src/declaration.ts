@@ -1,8 +1,7 @@
 /** What a client has declared of one typed keyspace. The code that uses its indexes is loaded on first use. */
 
-import { hasCode } from '@orbitkv/base'
 import { checkValueCodec, type KeyspaceDefinition } from '@orbitkv/store/typed-rules'
-import { bytesFrom, type JsonBytes, type NamedKeyspace, toBase64 } from './encoding.ts'
+import { bytesFrom, type NamedKeyspace, toBase64 } from './encoding.ts'
 import { describeMsMin } from './limits.ts'
 import type { Description } from './queries/remote-indexes.ts'
 import type { Remote } from './reader.ts'
@@ -41,14 +40,8 @@ export class Declaration {
     const known = comparisons.get(name)
     if (known !== undefined) return known?.then(() => this.checkCodec(name, key, write))
     const timeout = Math.max(describeMsMin, this.remote.transport.timeoutOf(write ?? {}))
-    const send = (key?: JsonBytes): Promise<Description> =>
-      this.send({ action: 'describe', valueCodec: write && name, key }, { timeout })
-    const running = send({ base64: toBase64(bytesFrom(key)) })
-      .catch((error) => {
-        // A server of the last release takes no key.
-        if (!hasCode(error, 'http.bad_request')) throw error
-        return send()
-      })
+    const request = { action: 'describe', valueCodec: write && name, key: { base64: toBase64(bytesFrom(key)) } }
+    const running = this.send(request, { timeout })
       .finally(() => comparisons.delete(name))
       .then(({ shards, isPartial }) => {
         for (const { valueCodec } of shards) checkValueCodec(this.keyspace.name, valueCodec, name)

@@ -80,7 +80,7 @@ const knownOptions = {
   'a typed put': [...put, 'keepExpiry'],
   delete: [...write, 'ifRevision'],
   commit: write,
-  merge: [...call, 'ack', ...optionNames.expiry],
+  merge: [...call, 'ack', ...optionNames.update],
   transact: [...call, 'ack', 'attempts', 'readOnly'],
   range: [...read, ...optionNames.range, 'keysOnly', 'cursor'],
   watch: [...call, 'key', 'prefix', 'range', 'from', 'onStatus'],

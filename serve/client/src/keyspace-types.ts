@@ -10,6 +10,8 @@ import type {
   KeepExpiryOption,
   KeyspaceEntry,
   Listing,
+  MergeCondition,
+  MergeLifetime,
   Migrating,
   TypedEntry,
   TypedRange,
@@ -73,7 +75,7 @@ export interface KeyspaceTransaction<Key, Value, IndexName extends string = neve
   merge(
     key: Key,
     change: (value: Value | undefined) => Value | undefined,
-    options?: ExpiryOptions,
+    options?: MergeLifetime,
   ): Promise<Value | undefined>
   /** Adds `by` (default 1) and resolves to the sum. A missing key counts as 0. */
   increment(key: Key, by?: Value & (number | bigint), options?: ExpiryOptions): Promise<Value>
@@ -81,9 +83,7 @@ export interface KeyspaceTransaction<Key, Value, IndexName extends string = neve
   delete(key: Key): void
 }
 
-export interface MergeOptions extends CallOptions, Pick<WriteOptions, 'ack'> {
-  /** Milliseconds until the key expires. By default it keeps its expiry. */
-  readonly ttl?: number
+export interface MergeOptions extends CallOptions, Pick<WriteOptions, 'ack'>, MergeLifetime, MergeCondition {
   /** The lease to attach, or 0 for none. By default the key keeps its lease. */
   readonly lease?: number
 }

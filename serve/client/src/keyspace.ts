@@ -342,6 +342,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   #mergeOf(key: Key, change: Change<Value>, options: MergeOptions): QueuedMerge {
     checkOptions(options)
     checkInteger('lease', options.lease, 0)
+    checkInteger('ifRevision', options.ifRevision, 0)
     refuseOption(options, 'idempotencyKey', 'each attempt of a merge is a different write')
     checkNames(options, 'merge')
     const bytes = bytesFrom(toBytes(this.codecs.key.encode(key), 'key'))

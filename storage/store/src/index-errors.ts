@@ -1,6 +1,6 @@
 /** The store errors that the client throws in indexed writes, merges and transactions. A browser loads them with its second chunk. */
 
-import { defineErrors } from '@orbitkv/base'
+import { defineErrors, type ErrorDetails, OrbitError } from '@orbitkv/base'
 
 const area = 'store'
 
@@ -31,3 +31,10 @@ export const indexErrors = defineErrors(area, {
   },
   not_unique: { retry: 'no', text: '{key} in {keyspace} conflicts with {other} in the unique index {index}' },
 })
+
+/** `store.not_unique`, with the way on if the duplicate is null, and any further `advice`. */
+export function notUnique(details: ErrorDetails, isNull: boolean, advice = ''): OrbitError {
+  const spec = indexErrors.specs.not_unique
+  const text = spec.text + advice + (isNull ? '; use skipNull to leave out null' : '')
+  return new OrbitError('store.not_unique', { ...spec, text }, details)
+}

@@ -12,12 +12,13 @@ export function checkOptions(options: unknown, name = 'options'): void {
 /** The options that the store and the client have in common. */
 export const optionNames = {
   expiry: ['ttl', 'lease'],
+  update: ['ttl', 'lease', 'ifRevision'],
   typedExpiry: ['ttl', 'lease', 'keepExpiry'],
   bounds: ['gt', 'gte', 'lt', 'lte'],
   range: ['gt', 'gte', 'lt', 'lte', 'prefix', 'reverse', 'limit'],
   keyspace: ['key', 'value', 'schema', 'indexes', 'partitioned'],
-  index: ['by', 'unique', 'version', 'multiEntry', 'global'],
-  fields: ['fields', 'unique', 'ignoreCase', 'multiEntry', 'global'],
+  index: ['by', 'unique', 'version', 'multiEntry', 'global', 'skipNull'],
+  fields: ['fields', 'unique', 'ignoreCase', 'multiEntry', 'global', 'skipNull'],
 } as const
 
 /** Leaving one of these out selects more keys, or drops a condition. So does the `key` of a watch. */
@@ -35,6 +36,7 @@ const flagNames = [
   'unique',
   'multiEntry',
   'ignoreCase',
+  'skipNull',
   'previous',
 ]
 
@@ -45,7 +47,8 @@ export function checkKnownOptions(options: unknown, known: readonly string[], ca
 }
 
 /**
- * Refuses an option that `call` does not have, and a prefix, a bound or a condition that is undefined.
+ * Refuses an option that `call` does not have, and a prefix, a bound or a condition that is undefined. A read may have an
+ * undefined bound beside a prefix, which it cannot leave.
  */
 export function checkOptionNames(options: unknown, known: readonly string[], call: string): void {
   if (typeof options !== 'object' || options === null) return
@@ -54,7 +57,10 @@ export function checkOptionNames(options: unknown, known: readonly string[], cal
     const value: unknown = options[name as keyof object]
     if (!known.includes(name)) throw argumentErrors.unknown_option({ call, name, takes: known.join(', ') || 'none' })
     if (value === undefined) {
-      if (narrowingNames.includes(name) || (call === 'watch' && name === 'key'))
+      if (
+        (call === 'watch' && name === 'key') ||
+        (narrowingNames.includes(name) && (call !== 'range' || Object(options).prefix === undefined))
+      )
         throw argumentErrors.undefined_option({ call, name })
     } else if (typeof value !== 'boolean' && flagNames.includes(name)) {
       throw argumentErrors.bad_argument({ name, expected: 'true or false', found: found(value) })

@@ -8,7 +8,7 @@ export const writeOptionNames = {
   delete: ['durability', 'ifRevision', 'ifAbsent'],
   put: ['durability', 'ttl', 'lease', 'ifRevision', 'ifAbsent'],
   typedPut: ['durability', 'ttl', 'lease', 'ifRevision', 'ifAbsent', 'keepExpiry'],
-  merge: ['durability', 'ttl', 'lease'],
+  merge: ['durability', 'ttl', 'lease', 'ifRevision'],
   transact: ['durability', 'attempts', 'readOnly', 'signal'],
 } as const
 

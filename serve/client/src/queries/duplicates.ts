@@ -1,7 +1,7 @@
 /** Reports a write that a unique index has refused. */
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
-import { indexErrors } from '@orbitkv/store/typed-queries'
+import { isAllNull, notUnique } from '@orbitkv/store/typed-queries'
 import type { PackedOutcome } from '@orbitkv/wire'
 import { type AtomicWrite, sendAlone } from '../atomic-write.ts'
 import { bytesFrom, decodeBytes, toBase64 } from '../encoding.ts'
@@ -36,9 +36,10 @@ async function withKeys(remote: Remote, { operations }: AtomicWrite, error: Orbi
     .filter((one) => one.op === 'put' && one.keyspace?.name === keyspace)
     .filter((one) => index.keysOf(bytesFrom(one.key), bytesFrom(one.value)).map(toBase64).includes(claimed))
     .map((one) => index.formatKey(bytesFrom(one.key)))
-  const holders = [...written, ...(await indexes.holdersOf(index, decodeBytes({ base64: claimed }))), other]
+  const indexKey = decodeBytes({ base64: claimed })
+  const holders = [...written, ...(await indexes.holdersOf(index, indexKey)), other]
   const details = { keyspace, index: name, key, other: holders.find((one) => one !== key) }
-  const named = asServerError(409, indexErrors.not_unique(details))
+  const named = asServerError(409, notUnique(details, isAllNull(indexKey)))
   // Programs compare `details.key` with their key, so it keeps the server's form, which has no quotes.
   Object.assign(named.details, { key: error.details.key })
   return named

@@ -5,6 +5,7 @@ import type { PackedOutcome } from '@orbitkv/wire'
 import { checkExpiry } from '../encoding.ts'
 import { hashOf } from '../key-turns.ts'
 import { revisionWeight } from '../limits.ts'
+import type { ExpiryOptions } from '../types.ts'
 import { giveWay, type Merged, merge, type QueuedMerge } from './merges.ts'
 
 /** `asMerge` is the same increment as a merge. The result is undefined, at once or later, if that must run instead. */
@@ -16,7 +17,9 @@ export function increment(asMerge: QueuedMerge, by: unknown): Promise<unknown> |
   const isPlain = isBuiltIn(codec) && schema === undefined && !isIndexed && step !== undefined && step.length < 32
   // Behind a merge, which may be giving way, it would hold up the commit of the transaction.
   const isFree = remote.turns.last.get(hashOf(keyspace, bytes))?.kind !== 'merge'
-  const maySend = isPlain && remote.transport.hasRoom && isFree && handle.isChecked
+  const { ttl, ifRevision } = asMerge.options
+  const maySend =
+    isPlain && ttl !== null && ifRevision === undefined && remote.transport.hasRoom && isFree && handle.isChecked
   return maySend ? send(asMerge, `${codec.name} ${step}`) : undefined
 }
 
@@ -24,7 +27,7 @@ async function send(asMerge: QueuedMerge, value: string): Promise<unknown> {
   const { handle, key, bytes, change, options } = asMerge
   const { remote, keyspace } = handle.declaration
   const { transport, batcher, turns } = remote
-  const { ttl, lease } = options
+  const { ttl, lease } = options as ExpiryOptions
   if (ttl !== undefined) checkExpiry({ ttl })
   const operation = { op: 'increment', keyspace, key: bytes, value, ttl, lease } as const
   const sending = { alone: () => merge(asMerge, options), weight: revisionWeight }

@@ -16,7 +16,6 @@ import {
   type Positioned,
   pageOf,
   pageOptionNames,
-  plainCopy,
 } from '@orbitkv/store/typed-queries'
 import type {
   IndexKey,
@@ -142,7 +141,7 @@ export class IndexReader<Key, Value> {
     return found
   }
 
-  /** Decodes a record if it produces the index entry. The index function gets a copy of the value, since it may change it. */
+  /** Decodes a record if it produces the index entry. The index function decodes its own value, which it may change. */
   #admit(
     check: EntryCheck,
     position: Uint8Array,
@@ -152,16 +151,7 @@ export class IndexReader<Key, Value> {
   ): TypedEntry<Key, Value> | undefined {
     // It is a view of the reply, which a program's own codec could keep.
     const bytes = this.#index.identity.fields ? value : bytesFrom(value)
-    const record = { key, value: bytes, revision }
-    try {
-      const entry = this.#reader.decodeEntry(record)
-      const copy = this.#index.identity.fields ? entry.value : plainCopy(entry.value, bytes.length)
-      if (check.admits(position, key, isOwn, bytes, 0, bytes.length, copy)) return entry
-    } catch {
-      // The check below reports the failure with its context.
-    }
-    // The stored bytes have the last word, since a copy lacks what only a program's own codec can make, such as a getter.
-    if (check.admits(position, key, isOwn, bytes)) return this.#reader.decodeEntry(record)
+    if (check.admits(position, key, isOwn, bytes)) return this.#reader.decodeEntry({ key, value: bytes, revision })
     if (!isOwn) throw this.#indexes.noteChange(this.#index)
     return undefined
   }

@@ -1,6 +1,5 @@
 /** Counts, pages and clears the keys of a typed keyspace. */
 
-import { hasCode } from '@orbitkv/base'
 import { checkListing, clearAll, countOf, listOf, pageOf, pageOptionNames } from '@orbitkv/store/typed-queries'
 import { encodedBounds, type PageOptions, type TypedPage, type TypedRange } from '@orbitkv/store/typed-rules'
 import { writeAtomically } from '../atomic-write.ts'
@@ -37,14 +36,8 @@ export async function countOnShards(
   const { keyspace } = reader.scope
   const scan = { gt, gte, lt, lte, limit: 0, index: keyspace?.index }
   const sending = { slot: slotOfRange(scan), weight: Infinity }
-  try {
-    const count = await reader.remote.batcher.run({ op: 'scan', key: '', keyspace, scan }, options, sending)
-    return typeof count === 'number' ? Math.min(count, limit) : undefined
-  } catch (error) {
-    // A cluster with a node of the last release refuses the request.
-    if (hasCode(error, 'http.bad_request')) return undefined
-    throw error
-  }
+  const count = await reader.remote.batcher.run({ op: 'scan', key: '', keyspace, scan }, options, sending)
+  return typeof count === 'number' ? Math.min(count, limit) : undefined
 }
 
 /** Starts `scan` again, a few times, if the server has not kept the revisions that its range reads. */
@@ -63,7 +56,7 @@ export async function atFixedRevisions<Result>(
 }
 
 export function clear<Key, Value>(reader: TypedReader<Key, Value>, options: TypedRange<Key> = {}): Promise<number> {
-  checkListing(options)
+  checkListing(options, [], 'clear')
   const { remote, keyspace } = reader.declaration
   return clearAll(keysOf(reader, { ...options, consistency: 'strong' }), (keys) =>
     writeAtomically(

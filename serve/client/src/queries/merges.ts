@@ -6,7 +6,7 @@
  */
 
 import { portableClock as clock } from '@orbitkv/runtime/portable'
-import { merged } from '@orbitkv/store/typed-queries'
+import { indexErrors, lifetimeOfMerge, merged } from '@orbitkv/store/typed-queries'
 import { type AtomicWrite, type Condition, sendAlone, sendShared, sharedWeightOf } from '../atomic-write.ts'
 import { bytesFrom, deleteOperation, putOperation, type Replaced, toLatin1 } from '../encoding.ts'
 import type { RemoteKeyspace } from '../keyspace.ts'
@@ -17,7 +17,7 @@ import { backoffMs } from '../retry.ts'
 import type { CallOptions, WriteOptions } from '../types.ts'
 import { findConflict } from './duplicates.ts'
 import { withEntries } from './indexed-write.ts'
-import { indexesOf } from './remote-indexes.ts'
+import { asServerError, indexesOf } from './remote-indexes.ts'
 import { conflictAfter } from './transaction.ts'
 
 export interface QueuedMerge {
@@ -54,6 +54,8 @@ export async function merge(first: QueuedMerge, options: MergeOptions): Promise<
     // A merge that is called after the read has started might fail on a value from before its call.
     const queued = queuedWith(first)
     const entry = await raw.getEntry(first.bytes, read)
+    const [found, expected] = [entry?.revision ?? 0, options.ifRevision]
+    if ((expected ?? found) !== found) throw asServerError(412, indexErrors.conflict({ found, expected }))
     if (declaration.isIndexed) await indexesOf(declaration).prepareWrite(read)
     done = await send(queued, entry ?? null, options)
     if (done !== undefined) break
@@ -71,7 +73,12 @@ function queuedWith(first: QueuedMerge): QueuedMerge[] {
   if (signal) return queued
   for (let one = first.next; one !== undefined && queued.length < queuedMax; one = one.next) {
     const { options } = one
-    const isAlike = options.timeout === timeout && options.ack === ack && !options.signal && one.handle.isChecked
+    const isAlike =
+      options.timeout === timeout &&
+      options.ack === ack &&
+      !options.signal &&
+      options.ifRevision === undefined &&
+      one.handle.isChecked
     if (!isAlike || one.handle.declaration !== declaration || toLatin1(one.bytes) !== toLatin1(first.bytes)) break
     queued.push(one)
   }
@@ -87,7 +94,7 @@ async function send(
   const { declaration } = queued[0].handle
   const { remote } = declaration
   const indexes = indexesOf(declaration)
-  const { ttl: _ttl, lease: _lease, ...call } = options
+  const { ttl: _ttl, lease: _lease, ifRevision: _ifRevision, ...call } = options
   const steps: Step[] = []
   let failure: { readonly error: unknown } | undefined
   try {
@@ -141,17 +148,13 @@ function resultOf({ handle, key, change, unsent }: QueuedMerge, replaced: Replac
 
 function stepOf(queued: QueuedMerge, replaced: Replaced, intent: AtomicWrite['intent'], call: WriteOptions): Step {
   const { handle, key, bytes } = queued
-  const { ttl, lease } = queued.options
+  const { lease, ...lifetime } = lifetimeOfMerge(queued.options)
   const { keyspace, remote } = handle.declaration
   const value = resultOf(queued, replaced)
   const operation =
     value === undefined
       ? deleteOperation(keyspace, bytes)
-      : {
-          ...putOperation(keyspace, bytes, handle.encodeValue(key, value), ttl === undefined ? {} : { ttl }),
-          lease,
-          keepExpiry: true,
-        }
+      : { ...putOperation(keyspace, bytes, handle.encodeValue(key, value), lifetime), lease }
   const conditions = [{ op: 'get', keyspace, key: bytes, ifRevision: replaced?.revision ?? 0 } as const]
   const write = withEntries(remote, { intent, conditions, operations: [operation] }, [replaced])
   return { write, value, weight: sharedWeightOf(remote, write, call) }

@@ -11,9 +11,10 @@ import {
   EntryCheck,
   entriesWith,
   type IndexIdentity,
-  indexErrors,
+  isAllNull,
   isSameIndex,
   labelOf,
+  notUnique,
   sampledRecords,
 } from '@orbitkv/store/typed-queries'
 import {
@@ -31,6 +32,8 @@ import { RemoteReader } from '../reader.ts'
 import type { Entry, RangeOptions, ReadOptions } from '../types.ts'
 
 const strong = { consistency: 'strong' } as const
+
+type Definition = KeyspaceDefinition<unknown, unknown, string>
 
 interface StoredIndex extends IndexIdentity {
   readonly isBuilt: boolean
@@ -81,9 +84,8 @@ export class RemoteIndexes {
   readonly #changed = new Set<string>()
   /** The names of the entries of those indexes that counts have found to match their records. */
   readonly #matched = new Set<string>()
-  readonly #byName = new Map<string, [definition: object, index: DeclaredIndex]>()
-  /** For each earlier handle, the ids of the indexes that it has been found to declare alike. */
-  readonly #agreed = new WeakMap<object, Set<string>>()
+  /** The indexes of each handle's definition, by their names. */
+  readonly #declared = new WeakMap<object, Map<string, DeclaredIndex>>()
   /** The running builds, by index name and version. */
   readonly #builds = new Map<string, Promise<void>>()
   /** The ids of the indexes that this client has found on the server. It does not bring one back that is then dropped. */
@@ -108,35 +110,29 @@ export class RemoteIndexes {
     return this.all.filter(({ identity }) => !identity.fields)
   }
 
-  named(name: string): DeclaredIndex {
-    const definition = this.declaration.indexes.get(name)
-    if (definition === undefined)
-      throw argumentErrors.no_such_index({ keyspace: this.declaration.keyspace.name, index: name })
-    const known = this.#byName.get(name)
-    if (known?.[0] === definition) return known[1]
-    const index = new DeclaredIndex(
-      this.declaration.keyspace.name,
-      definition,
-      name,
-      definition.indexes![name] as never,
-    )
-    this.#byName.set(name, [definition, index])
-    return index
+  /** By default, it is the index of the definition that has declared the name last. */
+  named(name: string, definition: Definition | undefined = this.declaration.indexes.get(name)): DeclaredIndex {
+    const keyspace = this.declaration.keyspace.name
+    if (definition === undefined) throw argumentErrors.no_such_index({ keyspace, index: name })
+    const known = this.#declared.get(definition) ?? new Map<string, DeclaredIndex>()
+    if (!known.has(name))
+      this.#declared.set(
+        definition,
+        known.set(name, new DeclaredIndex(keyspace, definition, name, definition.indexes![name] as never)),
+      )
+    return known.get(name)!
   }
 
   /** A client uses the last definition of a name, so it refuses a handle that has declared other fields or defaults. */
-  seenBy(handle: KeyspaceDefinition<unknown, unknown, string>, name: string): DeclaredIndex {
+  seenBy(handle: Definition, name: string): DeclaredIndex {
     const index = this.named(name)
-    const own = handle.indexes?.[name]
-    if (own === undefined || handle === this.declaration.indexes.get(name) || this.#agreed.get(handle)?.has(index.id))
-      return index
-    const keyspace = this.declaration.keyspace.name
-    if (new DeclaredIndex(keyspace, handle, name, own as never).identity.name !== index.identity.name) {
-      const expected = 'the same in all handles of a client (use the latest handle)'
-      throw argumentErrors.bad_argument({ name: `the index ${name} of ${keyspace}`, expected, found: 'another' })
-    }
-    this.#agreed.set(handle, (this.#agreed.get(handle) ?? new Set<string>()).add(index.id))
-    return index
+    if (!handle.indexes?.[name] || this.named(name, handle).identity.name === index.identity.name) return index
+    const expected = 'the same in all handles of a client (use the latest handle)'
+    throw argumentErrors.bad_argument({
+      name: `the index ${name} of ${this.declaration.keyspace.name}`,
+      expected,
+      found: 'another',
+    })
   }
 
   /**
@@ -232,7 +228,6 @@ export class RemoteIndexes {
 
   /** Refuses a new value of a unique index in which a duplicate might not be found. */
   assertUnchanged(indexed: PackedIndexing | undefined): void {
-    if (this.#changed.size === 0) return
     for (const { name, before, after } of indexed?.updates ?? []) {
       const index = this.named(name)
       if (index.identity.unique && this.#changed.has(index.id) && mayAddKeys(before, after)) throw index.changed()
@@ -408,13 +403,8 @@ export class RemoteIndexes {
       if (name === previous) {
         // The index key may have moved from one record to another during the scan.
         const [other, key] = await this.holdersOf(index, indexKey)
-        if (key !== undefined)
-          throw indexErrors.not_unique({
-            keyspace: this.declaration.keyspace.name,
-            index: labelOf(index.identity),
-            key,
-            other,
-          })
+        const details = { keyspace: this.declaration.keyspace.name, index: labelOf(index.identity), key, other }
+        if (key !== undefined) throw notUnique(details, isAllNull(indexKey))
       }
       previous = name
     }
@@ -432,7 +422,7 @@ export function asServerError(status: number, { code, message, retry, details }:
 
 /** False if a record has no keys in an index, or the same ones as before. */
 export function mayAddKeys(before: readonly Uint8Array[], after: readonly Uint8Array[]): boolean {
-  return after.length > 0 && (before.length !== after.length || before.join(' ') !== after.join(' '))
+  return after.length > 0 && before.join(' ') !== after.join(' ')
 }
 
 /** An entry has the revision of its record, so each write of the record gives it a new name. */

@@ -1,6 +1,6 @@
 /** The writes of a typed keyspace inside a transaction. */
 
-import { indexErrors, merged, sumOf } from '@orbitkv/store/typed-queries'
+import { indexErrors, lifetimeOfMerge, merged, sumOf } from '@orbitkv/store/typed-queries'
 import { checkOptionNames, optionNames } from '@orbitkv/store/typed-rules'
 import { bytesFrom, toBytes } from '../encoding.ts'
 import type { RemoteKeyspace } from '../keyspace.ts'
@@ -27,7 +27,7 @@ export function writesIn<Key, Value>(
     const checking = handle.codecChecked(key, call)
     if (checking !== undefined) dependOn(checking)
   }
-  const merge: TypedWrites<Key, Value>['merge'] = async (key, change, options) => {
+  const merge: TypedWrites<Key, Value>['merge'] = async (key, change, options = {}) => {
     checkOptionNames(options, optionNames.expiry, 'a merge in a transaction')
     const bytes = bytesFrom(toBytes(codecs.key.encode(key), 'key'))
     const [stored] = await reads.track(Promise.all([raw.getEntry(bytes), handle.codecChecked(bytes, call)]))
@@ -41,7 +41,7 @@ export function writesIn<Key, Value>(
       key,
     )
     if (value === undefined) raw.delete(bytes)
-    else put(bytes, handle.encodeValue(key, value), { ...options, keepExpiry: true } as ExpiryOptions)
+    else put(bytes, handle.encodeValue(key, value), lifetimeOfMerge(options))
     return value
   }
   return {

@@ -8,6 +8,8 @@ import type {
   KeyLifetime,
   KeyspaceWatch,
   KeyspaceWatchOptions,
+  MergeCondition,
+  MergeLifetime,
   MigrateOptions,
   PageOptions,
   ReadyOptions,
@@ -228,7 +230,7 @@ class Buffered<Value, Key, IndexName extends string, Input>
   merge(
     key: Key,
     change: (value: Value | undefined) => Input | undefined,
-    options?: KeyLifetime,
+    options?: MergeLifetime,
   ): Promise<Value | undefined> {
     return this.#afterReading(key, () => this.#target.merge(key, change as () => (Input & Value) | undefined, options))
   }
@@ -283,14 +285,14 @@ export class EmbeddedKeyspace<Value, Key, IndexName extends string, Input>
   merge(
     key: Key,
     change: (value: Value | undefined) => Input | undefined,
-    options?: KeyLifetime,
+    options?: MergeLifetime & MergeCondition,
   ): Promise<Value | undefined> {
     const changeValue = change as (value: Value | undefined) => (Input & Value) | undefined
-    return checked('merge', options, optionNames.expiry, () => this.#target.merge(key, changeValue, options))
+    return checked('merge', options, optionNames.update, () => this.#target.merge(key, changeValue, options))
   }
 
   increment(key: Key, by?: Value & (number | bigint), options?: KeyLifetime): Promise<Value> {
-    return checked('increment', options, optionNames.expiry, () => this.#target.increment(key, by, options))
+    return checked('increment', options, optionNames.update, () => this.#target.increment(key, by, options))
   }
 
   migrate<Old = Value>(change: (value: Old, key: Key) => Input | undefined, options?: MigrateOptions): Promise<number> {

@@ -19,6 +19,8 @@ import type {
   KeyspaceWatch,
   KeyspaceWatchOptions,
   Listing,
+  MergeCondition,
+  MergeLifetime,
   MigrateOptions,
   ReadyOptions,
 } from '../keyspaces/database-types.ts'
@@ -119,7 +121,7 @@ export interface OrbitKeyspaceTransaction<
   merge(
     key: Key,
     change: (value: Value | undefined) => Input | undefined,
-    options?: KeyLifetime,
+    options?: MergeLifetime,
   ): Promise<Value | undefined>
   /** Adds `by` (default 1) and resolves to the sum. A missing key counts as 0. */
   increment(key: Key, by?: Value & (number | bigint), options?: KeyLifetime): Promise<Value>
@@ -173,7 +175,7 @@ export interface OrbitKeyspace<
   merge(
     key: Key,
     change: (value: Value | undefined) => Input | undefined,
-    options?: KeyLifetime,
+    options?: MergeLifetime & MergeCondition,
   ): Promise<Value | undefined>
   /** Atomically adds `by` (default 1) and resolves to the sum. A missing key counts as 0. */
   increment(key: Key, by?: Value & (number | bigint), options?: KeyLifetime): Promise<Value>

@@ -39,6 +39,8 @@ export interface IndexOptions<Key, Value> {
   readonly by: (value: Value, key: Key) => TupleElement | undefined
   /** Rejects a second entry with the same index key. Default: false. */
   readonly unique?: boolean
+  /** Leaves out an index key that has `null` as an element. Default: false. */
+  readonly skipNull?: boolean
   /** Increase it when `by` changes, to rebuild the index. Default: 1. */
   readonly version?: number
   /** In a partitioned keyspace, spans all partitions. Otherwise the partition leads each index key. Default: false. */
@@ -67,10 +69,10 @@ export interface KeepExpiryOption {
 export type LeadingPart<Key> = Key extends readonly [...infer Rest, unknown] ? Key | LeadingPart<Rest> : Key
 
 export interface Bounds<Bound, Part> {
-  readonly gt?: Bound
-  readonly gte?: Bound
-  readonly lt?: Bound
-  readonly lte?: Bound
+  readonly gt?: Bound | undefined
+  readonly gte?: Bound | undefined
+  readonly lt?: Bound | undefined
+  readonly lte?: Bound | undefined
   /** Selects the keys with this prefix, for utf8, byte and tuple keys. Beside a tuple's prefix, bounds apply to the next elements. */
   readonly prefix?: Part
   readonly reverse?: boolean

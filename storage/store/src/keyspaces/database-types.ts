@@ -75,8 +75,8 @@ export interface TypedPage<Key, Value> {
 }
 
 export interface PageCursor {
-  /** The `cursor` or `previous` of another page of this list. */
-  readonly cursor?: string | undefined
+  /** The `cursor` or `previous` of another page of this list. `null` and `''` mean the first page. */
+  readonly cursor?: string | null | undefined
 }
 
 export interface PageOptions<Key, Value> extends PageCursor {
@@ -154,6 +154,17 @@ export interface KeyLifetime {
   /** Milliseconds until the key expires. */
   readonly ttl?: number
   readonly lease?: number
+}
+
+export interface MergeLifetime {
+  /** Milliseconds until the key expires. With `null`, it loses its expiry and its lease. By default it keeps both. */
+  readonly ttl?: number | null
+  readonly lease?: number
+}
+
+export interface MergeCondition {
+  /** Fails with `store.conflict` unless the key is at this revision. 0 means that it does not exist. */
+  readonly ifRevision?: number
 }
 
 interface DatabaseWrites<Key, Value, Lifetime = KeyLifetime> {
@@ -234,7 +245,7 @@ export interface DatabaseKeyspace<Key, Value, IndexName extends string = never>
   merge(
     key: Key,
     change: (value: Value | undefined) => Value | undefined,
-    options?: KeyLifetime,
+    options?: MergeLifetime & MergeCondition,
   ): Promise<Value | undefined>
   /** Atomically adds `by` (default 1) and resolves to the sum. A missing key counts as 0. */
   increment(key: Key, by?: Value & (number | bigint), options?: KeyLifetime): Promise<Value>

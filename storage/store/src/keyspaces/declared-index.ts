@@ -57,6 +57,7 @@ export class DeclaredIndex {
   declare readonly isLocal: boolean
   readonly #keyspace: string
   readonly #codecs: Codecs
+  readonly #skipsNull: boolean | undefined
   readonly #by: KeyspaceIndex<never, never>['by']
 
   constructor(keyspace: string, codecs: Codecs, name: string, definition: IndexDefinition<never, unknown> | Fields) {
@@ -67,6 +68,7 @@ export class DeclaredIndex {
       multiEntry,
       fields,
       ignoreCase,
+      skipNull,
       defaults,
     } = definition as KeyspaceIndex<never, never> & Partial<Fields>
     const members = membersOf(codecs.schema)
@@ -89,19 +91,22 @@ export class DeclaredIndex {
         ...identity,
         fields: [...fields],
         ignoreCase: ignoreCase === true,
+        ...(skipNull && { skipNull }),
         defaults: defaults ?? defaultsOf({ fields, multiEntry }, members),
       }
       const hash = hashOf(
         JSON.stringify([stored.fields, stored.defaults, stored.unique, !multiEntry, !ignoreCase]) +
-          (global ? ' global' : ''),
+          (global ? ' global' : '') +
+          (skipNull ? ' skipNull' : ''),
       )
       this.identity = { ...stored, name: `${name}#${hash.toString(36)}`, label: name }
       this.#by = functionOf(stored)
     }
-    this.source = fields ? 0 : hashOf(by + describeDefaults(members))
+    this.source = fields ? 0 : hashOf(by + (skipNull ? ' skipNull' : '') + describeDefaults(members))
     this.id = JSON.stringify([this.identity, this.source])
     this.#keyspace = keyspace
     this.#codecs = codecs
+    this.#skipsNull = skipNull
   }
 
   /**
@@ -118,9 +123,21 @@ export class DeclaredIndex {
         (this.identity.fields ?? codecs.key.decode(key, 0, key.length)) as never,
       )
       if (result === undefined) return []
-      let keys = this.identity.multiEntry ? encodeEach(result) : [encodeIndexKey(result as IndexKey)]
+      const { multiEntry } = this.identity
+      if (multiEntry && !Array.isArray(result) && Object(result)[Symbol.toStringTag] !== 'Set')
+        throw new TypeError('with multiEntry, `by` must return an array or a Set')
+      let given = (multiEntry ? [...(result as IndexKey[])] : [result]) as IndexKey[]
+      if (this.#skipsNull) given = given.filter((one) => ![one as unknown].flat().includes(null))
+      let keys = given.map(encodeIndexKey)
+      if (multiEntry) keys = [...new Map(keys.map((one) => [toLatin1(one), one])).values()]
+      if (keys.length > entriesPerRecordMax)
+        throw new RangeError(`it has ${keys.length} index keys; the limit is ${entriesPerRecordMax}`)
       if (this.isLocal) keys = keys.map((indexKey) => inPartitionOf(key, indexKey))
-      for (const indexKey of keys) checkEntrySize(indexKey.length + 1 + key.length)
+      for (const { length } of keys) {
+        const size = length + 1 + key.length
+        if (size > entryBytesMax)
+          throw new RangeError(`the indexed value and the key have ${size} bytes; the limit is ${entryBytesMax}`)
+      }
       return keys
     } catch (cause) {
       const { fields } = this.identity
@@ -159,11 +176,14 @@ export class DeclaredIndex {
   /** Throws `store.bad_range` for a key that no record can have, since "not found" would hide the mistake. */
   exactly(by: IndexKey): EntryRange {
     const { fields, label } = this.identity
-    if (fields && (Array.isArray(by) ? by.length : 1) !== fields.length + Number(this.isLocal)) {
+    if (fields && [by as unknown].flat().length !== fields.length + Number(this.isLocal)) {
       const problem = `a look-up in ${label} needs [${this.isLocal ? 'partition, ' : ''}${fields.join(', ')}]`
       throw argumentErrors.bad_range({ problem })
     }
-    return entriesWith(this.#encode(by))
+    const indexKey = this.#encode(by)
+    // As with `= NULL` in SQL, an absent token must find nobody.
+    if (isAllNull(indexKey)) throw argumentErrors.bad_range({ problem: 'get cannot look up null; use a range' })
+    return entriesWith(indexKey)
   }
 
   /** Checks a range, and converts it to bounds on entries. A tuple prefix covers all tuples that start with it. */
@@ -220,20 +240,6 @@ function fixedDefault(member: Member): unknown {
   return defaultFrom(defaultTextOf(member))
 }
 
-function checkEntrySize(bytes: number): void {
-  if (bytes <= entryBytesMax) return
-  throw new RangeError(`the indexed value and the key have ${bytes} bytes; the limit is ${entryBytesMax}`)
-}
-
-function encodeEach(result: unknown): Uint8Array[] {
-  if (!Array.isArray(result) && Object(result)[Symbol.toStringTag] !== 'Set') {
-    throw new TypeError('with multiEntry, `by` must return an array or a Set')
-  }
-  const keys = new Map(Array.from(result as Iterable<IndexKey>, encodeIndexKey).map((key) => [toLatin1(key), key]))
-  if (keys.size <= entriesPerRecordMax) return [...keys.values()]
-  throw new RangeError(`it has ${keys.size} index keys; the limit is ${entriesPerRecordMax}`)
-}
-
 /** A single element is encoded as a tuple of one. */
 function encodeIndexKey(by: IndexKey): Uint8Array {
   return encodeTuple(Array.isArray(by) ? by.map(toElement) : [toElement(by)])
@@ -242,6 +248,14 @@ function encodeIndexKey(by: IndexKey): Uint8Array {
 function toElement(by: IndexKey): TupleElement {
   if (Array.isArray(by)) return by.map(toElement)
   return isDate(by) ? by.getTime() : (by as TupleElement)
+}
+
+/** Whether every element of an index key is null, apart from its partition. */
+export function isAllNull(indexKey: Uint8Array): boolean {
+  const [nullByte] = encodeTuple([null])
+  return (
+    indexKey.at(-1) === nullByte && indexKey.subarray(partitionBytesOf(indexKey)).every((byte) => byte === nullByte)
+  )
 }
 
 export function indexEntry(indexKey: Uint8Array, key: ArrayLike<number>): Uint8Array {

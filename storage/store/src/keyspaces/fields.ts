@@ -17,6 +17,7 @@ export interface Fields {
   readonly fields: readonly string[]
   readonly multiEntry?: boolean | undefined
   readonly ignoreCase?: boolean | undefined
+  readonly skipNull?: boolean | undefined
   /** For each step of each path, the field's value if that member is missing, in the form of `structured`, or null. */
   readonly defaults?: readonly (readonly (string | null)[])[] | undefined
 }

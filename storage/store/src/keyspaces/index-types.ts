@@ -26,6 +26,8 @@ export interface FieldsIndex<Value> {
   readonly unique?: boolean
   /** Lists a record under each item of a field that is an array or a Set, up to 1,000 index keys in all. */
   readonly multiEntry?: boolean
+  /** Leaves out a record in which one of the fields is `null`, so that an optional field can be unique. */
+  readonly skipNull?: boolean
   /** Compares texts in lower case, in records and in look-ups. */
   readonly ignoreCase?: boolean
   /** In a partitioned keyspace, spans all partitions. Otherwise the partition leads each index key. Default: false. */

@@ -155,7 +155,12 @@ export class IndexWriter {
       keys.set(name, key)
       if (other === undefined) continue
       const { record, declared = index.functions } = index
-      throw index.notUnique(indexesOf?.(record.of) ?? [], declared.formatKey(key), declared.formatKey(other))
+      throw index.notUnique(
+        indexesOf?.(record.of) ?? [],
+        declared.formatKey(key),
+        declared.formatKey(other),
+        indexKey.subarray(0, -1),
+      )
     }
   }
 

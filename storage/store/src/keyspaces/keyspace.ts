@@ -167,7 +167,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   // ---- writing
 
   async clear(options: TypedRange<Key> = {}): Promise<number> {
-    checkListing(options)
+    checkListing(options, [], 'clear')
     const deletion = (key: Uint8Array): Change => deleteChange(this.#keyspace.record.id, key)
     return clearAll(
       this.scan(() => this.toRange(options), copyKey),
@@ -225,12 +225,20 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     this.reading.state.assertReadable()
     checkKnownOptions(options, writeOptionNames.merge, 'merge')
     checkFunction(change, 'change')
-    const expiry = options.ttl === undefined ? undefined : this.#host.expiry(options.ttl)
-    const givenLease = options.lease === undefined ? undefined : leaseOf(options)
+    const unnamed = options.ttl === null ? 0 : undefined
+    const expiry = this.#host.expiry(options.ttl ?? undefined) || unnamed
+    const givenLease = options.lease === undefined ? unnamed : leaseOf(options)
+    const expected = expectedRevision(options)
     const writing = { durability: this.#host.durabilityOf(options) }
     let result: { readonly revision: number | undefined; readonly value: Value | undefined } | undefined
     const write: Merging<Value>['write'] = async (deletion, record) => {
       const live = record !== undefined && !isExpired(this.#newest, record) ? record : undefined
+      const found = live?.revision ?? 0
+      if (expected !== undefined && expected !== found) {
+        // The revision may be that of a write which is not committed yet.
+        await this.#host.settle(writing)
+        throw storeErrors.conflict({ found, expected })
+      }
       const lifetime = { expiresAt: expiry ?? live?.expiresAt ?? 0, lease: givenLease ?? live?.lease ?? 0 }
       // A queued write may miss after the function has run. The function runs again only if the key has expired since.
       if (result === undefined || result.revision !== live?.revision) {

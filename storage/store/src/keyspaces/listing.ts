@@ -23,8 +23,8 @@ export type Positioned<Key, Value> = readonly [position: Uint8Array, entry: Type
 export const pageOptionNames: readonly string[] = ['cursor', 'filter']
 
 /** Checks the options of a count, a page or a clear, which are those of a range and `more`. */
-export function checkListing(options: object, more: readonly string[] = []): void {
-  checkKnownOptions(options, [...optionNames.range, ...more], 'range')
+export function checkListing(options: object, more: readonly string[], call = 'range'): void {
+  checkKnownOptions(options, [...optionNames.range, ...more], call)
 }
 
 export function checkReady(options: ReadyOptions): void {
@@ -86,7 +86,7 @@ export async function pageOf<Key, Value>(
   if (limit === 0) throw argumentErrors.bad_range({ problem: 'the limit of a page must be at least 1' })
   if ('filter' in options) checkFunction(filter, 'filter')
   const tag = hashOf(`${list} ${range.reverse === true}`).toString(36)
-  const [start, isBack] = cursor === undefined ? [undefined, false] : gapOf(cursor, tag)
+  const [start, isBack] = (cursor ?? '') === '' ? [undefined, false] : gapOf(cursor!, tag)
   const reverse = (range.reverse === true) !== isBack
   const gapAfter = ([position]: Positioned<Key, Value>): string => toLatin1(position) + (reverse ? '' : '\0')
   const found: Positioned<Key, Value>[] = []

@@ -4,7 +4,8 @@ import { isDate, isPromise } from '@orbitkv/base'
 import { isRestored } from '@orbitkv/codecs'
 import { argumentErrors } from '../argument-errors.ts'
 import { indexErrors } from '../index-errors.ts'
-import type { StandardSchema } from './codec-types.ts'
+import type { KeepExpiryOption, StandardSchema } from './codec-types.ts'
+import type { KeyLifetime, MergeLifetime } from './database-types.ts'
 import { shown, validated } from './schema.ts'
 import { deleteRecord } from './typed-rules.ts'
 
@@ -140,6 +141,11 @@ function isSame(one: unknown, other: unknown): boolean {
 /** Whether a value is a plain object, of any realm. */
 function isRecord(value: unknown): value is Members {
   return typeof value === 'object' && value !== null && !Object.getPrototypeOf(Object.getPrototypeOf(value) ?? value)
+}
+
+/** The options of the put that stores a merge's result. */
+export function lifetimeOfMerge({ ttl, lease }: MergeLifetime): KeyLifetime & KeepExpiryOption {
+  return { ttl: ttl ?? undefined, lease, keepExpiry: ttl !== null } as KeyLifetime
 }
 
 function resultOf<Value>(

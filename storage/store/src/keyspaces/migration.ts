@@ -1,6 +1,6 @@
 /** Rewrites the records of a keyspace, for the store and for the client. Nothing here may import Node modules. */
 
-import { checkFunction, checkKnownOptions, checkSignal } from '../options.ts'
+import { checkFunction, checkKnownOptions } from '../options.ts'
 import type { DatabaseKeyspace, MigrateOptions } from './database-types.ts'
 import { migratedPerBatch } from './limits.ts'
 
@@ -12,7 +12,7 @@ export async function migrateAll<Key, Value>(
 ): Promise<number> {
   checkFunction(change, 'change')
   checkKnownOptions(options, ['signal'], 'migrate')
-  checkSignal(options.signal)
+  if (options.signal !== undefined) checkFunction(options.signal?.throwIfAborted, 'signal.throwIfAborted')
   let count = 0
   let cursor: string | undefined
   do {

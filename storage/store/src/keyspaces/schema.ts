@@ -2,27 +2,37 @@
 
 import { isBytes, isPromise } from '@orbitkv/base'
 import { argumentErrors } from '../argument-errors.ts'
-import type { SchemaIssue, StandardSchema } from './codec-types.ts'
+import type { SchemaIssue, SchemaResult, StandardSchema } from './codec-types.ts'
 import { issuesMax, shownCharsMax } from './limits.ts'
 
-/** Returns the schema's output for a value. Throws `store.invalid_value` with the key and the schema's issues. */
+/** Returns the schema's output for a value, or throws `store.invalid_value`. */
 export function validated<Value>(schema: StandardSchema<Value>, keyspace: string, key: unknown, value: Value): Value {
-  const result = schema['~standard'].validate(value)
-  if (isPromise(result)) {
-    // Nothing awaits the result, and an unhandled rejection would end the process.
-    result.catch(() => {})
-    throw argumentErrors.schema_async({ keyspace })
-  }
-  if (result.issues === undefined) return result.value
-  const listed = result.issues.slice(0, issuesMax).map(issueText)
-  const more = result.issues.length - listed.length
-  const issue = listed.join('; ') + (more > 0 ? ` and ${more} more` : '')
-  throw argumentErrors.invalid_value({ keyspace, key: shown(key), issue })
+  const result = resultOf(schema, keyspace, value)
+  if (result.issues) throw invalidValue(keyspace, key, result.issues)
+  return result.value
 }
 
-function issueText({ message, path = [] }: SchemaIssue): string {
-  const steps = path.map((step) => String(typeof step === 'object' ? step.key : step))
-  return steps.length === 0 ? message : `${steps.join('.')}: ${message}`
+export function resultOf<Value>(schema: StandardSchema<Value>, keyspace: string, value: unknown): SchemaResult<Value> {
+  const result = schema['~standard'].validate(value)
+  if (!isPromise(result)) return result
+  // Nothing awaits the result, and an unhandled rejection would end the process.
+  result.catch(() => {})
+  throw argumentErrors.schema_async({ keyspace })
+}
+
+/** The message has the first issues, and `details.issues` has all. */
+export function invalidValue(keyspace: string, key: unknown, found: readonly SchemaIssue[], cause?: unknown): Error {
+  const issues = found.map((one) => ({ path: pathOf(one), message: one.message }))
+  const listed = issues
+    .slice(0, issuesMax)
+    .map(({ path, message }) => (path.length ? `${path.map(String).join('.')}: ` : '') + message)
+  const more = issues.length - issuesMax
+  const issue = listed.join('; ') + (more > 0 ? ` and ${more} more` : '')
+  return argumentErrors.invalid_value({ keyspace, key: shown(key), issue, issues }, cause)
+}
+
+export function pathOf({ path = [] }: SchemaIssue): PropertyKey[] {
+  return [...path].map((step) => Object(step).key ?? step)
 }
 
 /** Formats a key or index key for an error message. */

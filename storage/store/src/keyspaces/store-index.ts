@@ -8,11 +8,20 @@
  * if its value, at the revision being read, is live and still produces that entry.
  */
 
-import { OrbitError } from '@orbitkv/base'
+import type { OrbitError } from '@orbitkv/base'
 import { equalBytes } from '@orbitkv/bytes'
-import { bytes, type Codec, codecsOf, partitionedCodec, structured } from '@orbitkv/codecs'
+import {
+  bytes,
+  type Codec,
+  codecsOf,
+  decodeTuple,
+  partitionBytesOf,
+  partitionedCodec,
+  structured,
+} from '@orbitkv/codecs'
 import { type Change, copyKey, deleteChange, putChange, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
+import { notUnique } from '../index-errors.ts'
 import { DeclaredIndex, type IndexIdentity, indexEntry, labelOf } from './declared-index.ts'
 import type { IndexRecord, KeyspaceRecord } from './directory.ts'
 import type { Fields } from './fields.ts'
@@ -83,14 +92,16 @@ export class StoreIndex {
   }
 
   /** The error for a duplicate. If its name has several definitions among `indexes`, the writer may not know this one. */
-  notUnique(indexes: readonly StoreIndex[], key: string, other: string): OrbitError {
+  notUnique(indexes: readonly StoreIndex[], key: string, other: string, indexKey?: Uint8Array): OrbitError {
     const { fields } = this.record
     const details = { keyspace: this.keyspace, index: labelOf(this.record), key, other }
-    const error = storeErrors.not_unique(details)
-    if (!fields || !indexes.some((one) => one !== this && labelOf(one.record) === details.index)) return error
-    const spec = storeErrors.specs.not_unique
-    const text = `${spec.text} with the fields {fields}; if your program declares it otherwise, call dropIndex to delete this definition`
-    return new OrbitError(error.code, { ...spec, text }, { ...details, fields: fields.join(', ') })
+    const start = indexKey && this.isLocal ? partitionBytesOf(indexKey) : 0
+    const isNull = indexKey !== undefined && decodeTuple(indexKey, start, indexKey.length - start).includes(null)
+    if (!fields || !indexes.some((one) => one !== this && labelOf(one.record) === details.index))
+      return notUnique(details, isNull)
+    const advice =
+      ' with the fields {fields}; if your program declares it otherwise, call dropIndex to delete this definition'
+    return notUnique({ ...details, fields: fields.join(', ') }, isNull, advice)
   }
 
   /** Whether all entries of a partition are on its shard, and start with it. */

@@ -89,7 +89,9 @@ export class KeyspaceView {
 
   /** The options of an index that are on, by the names of its definition. */
   traitsOf(index: StoredIndex): string[] {
-    return ['unique', 'multiEntry', 'ignoreCase', 'global'].filter((name) => index[name as keyof StoredIndex] === true)
+    return ['unique', 'multiEntry', 'ignoreCase', 'skipNull', 'global'].filter(
+      (name) => index[name as keyof StoredIndex] === true,
+    )
   }
 
   /** Describes an index that cannot be read yet. Only the application knows how far it has built that of a function. */

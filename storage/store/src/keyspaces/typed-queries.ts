@@ -1,7 +1,7 @@
 /** The part of the typed layer that the client loads on first use: transactions, indexes, counts, pages and merges. */
 
 export { partitionBytesOf } from '@orbitkv/codecs'
-export { indexErrors } from '../index-errors.ts'
+export { indexErrors, notUnique } from '../index-errors.ts'
 export { RetryQueues } from '../transactions/retry-queues.ts'
 export { RunningReads } from '../transactions/running-reads.ts'
 export * from '../transactions/write-order.ts'
@@ -11,6 +11,5 @@ export { membersOf, withDefaults } from './defaults.ts'
 export * from './entry-check.ts'
 export { sampledRecords } from './limits.ts'
 export * from './listing.ts'
-export { merged } from './merged.ts'
+export { lifetimeOfMerge, merged } from './merged.ts'
 export { migrateAll } from './migration.ts'
-export * from './plain-copy.ts'

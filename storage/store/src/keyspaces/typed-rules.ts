@@ -18,7 +18,7 @@ import {
 import type { StandardSchema, TypedRange } from './codec-types.ts'
 import type { KeyspaceDefinition, KeyspaceWatchOptions } from './database-types.ts'
 import { nameCharsMax } from './limits.ts'
-import { shown } from './schema.ts'
+import { invalidValue, shown } from './schema.ts'
 
 export { isBuiltIn, partitionedCodec } from '@orbitkv/codecs'
 export { checkOptionNames, checkWellFormed, optionNames } from '../options.ts'
@@ -55,7 +55,7 @@ export function checkKeyspace(name: string, options: UncheckedOptions): void {
     throw argumentErrors.bad_argument({ name: "a keyspace's name", expected, found: shown(name) })
   }
   for (const [which, codec] of Object.entries({ key, value })) {
-    if (isCodec(codec)) continue
+    if (typeof Object(codec).encode === 'function' && typeof Object(codec).decode === 'function') continue
     throw argumentErrors.bad_argument({ name: which, expected: 'a codec', found: typeof codec })
   }
   for (const [index, definition] of Object.entries(indexes ?? {}))
@@ -99,11 +99,6 @@ export function withCodecs<Key, Value>(
   })
 }
 
-function isCodec(value: unknown): value is Codec<unknown> {
-  const { encode, decode } = (value ?? {}) as Partial<Codec<unknown>>
-  return typeof encode === 'function' && typeof decode === 'function'
-}
-
 export function encodedValue<Value>(
   keyspace: string,
   codec: Codec<Value>,
@@ -113,7 +108,7 @@ export function encodedValue<Value>(
   try {
     return encodeExactly(codec, value)
   } catch (cause) {
-    throw argumentErrors.invalid_value({ keyspace, key: shown(key), issue: messageOf(cause) }, cause)
+    throw invalidValue(keyspace, key, [{ message: messageOf(cause) }], cause)
   }
 }
 

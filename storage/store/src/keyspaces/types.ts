@@ -4,7 +4,14 @@ import type { ElementsIn } from '../database/types.ts'
 import type { Transaction } from '../transactions/types.ts'
 import type { BatchBuilder, ConditionOptions, DeleteOptions, ExpiryOptions, Snapshot, WriteOptions } from '../types.ts'
 import type { KeepExpiryOption, KeyspaceEntry, TypedEntry, TypedRange } from './codec-types.ts'
-import type { DatabaseKeyspace, Listing, Migrating, ReadyOptions } from './database-types.ts'
+import type {
+  DatabaseKeyspace,
+  Listing,
+  MergeCondition,
+  MergeLifetime,
+  Migrating,
+  ReadyOptions,
+} from './database-types.ts'
 import type { IndexKeyOf, IndexRangeOf } from './index-types.ts'
 
 export type * from './codec-types.ts'
@@ -72,9 +79,7 @@ export interface KeyspacePutOptions extends WriteOptions, ConditionOptions, Expi
   readonly ifAbsent?: boolean
 }
 
-export interface MergeOptions extends WriteOptions {
-  /** Time to live, in milliseconds. Default: the key keeps its expiry. */
-  readonly ttl?: number
+export interface MergeOptions extends WriteOptions, MergeLifetime, MergeCondition {
   /** A lease id, or 0 for none. Default: the key keeps its lease. */
   readonly lease?: number
 }
@@ -97,7 +102,7 @@ export interface KeyspaceTransaction<Key, Value, IndexName extends string = neve
   /** Buffers a put until the transaction commits. With `ifAbsent`, it throws `store.conflict` if the key exists. */
   put(key: Key, value: Value, options?: ExpiryOptions & KeepExpiryOption & { readonly ifAbsent?: boolean }): void
   /** Reads the key, buffers the result of `change` as the keyspace's `merge` would store it, and returns that. */
-  merge(key: Key, change: (value: Value | undefined) => Value | undefined, options?: ExpiryOptions): Value | undefined
+  merge(key: Key, change: (value: Value | undefined) => Value | undefined, options?: MergeLifetime): Value | undefined
   /** Adds `by` (default 1) and returns the sum. A missing key counts as 0. */
   increment(key: Key, by?: Value & (number | bigint), options?: ExpiryOptions): Value
   /** Buffers a delete until the transaction commits. */

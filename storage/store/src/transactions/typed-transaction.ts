@@ -5,9 +5,10 @@ import type { Change, Keyspace, Range } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import { keepsLifetime, lifetimeAfter } from '../kept-expiry.ts'
 import { sumOf } from '../keyspaces/counters.ts'
+import type { MergeLifetime } from '../keyspaces/database-types.ts'
 import { EntryCheck } from '../keyspaces/entry-check.ts'
 import { EntryReader, type Found, type OwnWrites } from '../keyspaces/index-reader.ts'
-import { merged } from '../keyspaces/merged.ts'
+import { lifetimeOfMerge, merged } from '../keyspaces/merged.ts'
 import { declaredIndex, type Reading } from '../keyspaces/reading.ts'
 import type { StoreIndex } from '../keyspaces/store-index.ts'
 import { TypedReader } from '../keyspaces/typed-reader.ts'
@@ -100,14 +101,14 @@ export class TypedTransaction<Key, Value, IndexName extends string>
   merge(
     key: Key,
     change: (value: Value | undefined) => Value | undefined,
-    options: ExpiryOptions = {},
+    options: MergeLifetime = {},
   ): Value | undefined {
     checkKnownOptions(options, optionNames.expiry, 'a merge in a transaction')
     checkFunction(change, 'change')
     const { codecs, keyspace } = this.reading
     const value = merged(change, () => this.get(key), codecs.schema, keyspace.record.name, key)
     if (value === undefined) this.delete(key)
-    else this.#write(this.#changes.put(key, value, { ...options, keepExpiry: true }, undefined, true))
+    else this.#write(this.#changes.put(key, value, lifetimeOfMerge(options), undefined, true))
     return value
   }
 
