@@ -100,7 +100,9 @@ test('a cluster whose nodes have two workers', { skip: missingEtcd }, async (t) 
       lengths.map((length) => length === '77'),
       [true, true, false, false, false],
     )
-    const ids = [...String(await servers[0].client('LIST')).matchAll(/^id=(\d+)/gm)].map(([, id]) => id)
+    const lists = [await servers[0].client('LIST'), await servers[1].client('LIST')]
+    const ids = [...lists.join('').matchAll(/^id=(\d+)/gm)].map(([, id]) => id)
+    assert.equal(ids.length, 5)
     assert.equal(new Set(ids).size, 5)
   })
 

@@ -78,7 +78,7 @@ test('the check counts every user without a password, and refuses two declaratio
     ['user test off nopass', 'nobody'],
     ['user test on >secret', 'nobody'],
   ]) {
-    write('users.acl', line)
+    write('users.acl', `user admin on >secret\n${line}`)
     assert.match((await run('config check')).stdout, new RegExp(`^Redis .* ${admitted}$`, 'm'))
   }
   write('users.acl', 'user default off')
