@@ -86,6 +86,15 @@ const newerEtcd = {
 }
 export const newerEtcdProgram = join(newerEtcd.folder, 'bin', 'etcd')
 
+/** Its programs find their files relative to themselves, so tests run them from the unpacked tree. */
+const postgres = {
+  title: 'PostgreSQL',
+  folder: join(cacheFolder, 'debian-postgres'),
+  packages: ['postgresql-15', 'postgresql-client-15'],
+  programs: {},
+}
+export const postgresRoot = join(postgres.folder, 'root')
+
 /** Unpacks the programs, unless the cache has them. @param {typeof servers & { suite?: string }} set */
 export function unpackPrograms(set) {
   const { title, folder, packages, programs } = set
@@ -192,7 +201,7 @@ export function execute(command, args, cwd) {
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   await runTool(() => {
-    for (const set of [servers, proxies, newerEtcd]) unpackPrograms(set)
+    for (const set of [servers, proxies, newerEtcd, postgres]) unpackPrograms(set)
     return 0
   })
 }

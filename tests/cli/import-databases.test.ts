@@ -2,17 +2,16 @@
 
 import assert from 'node:assert/strict'
 import { execFileSync, spawnSync } from 'node:child_process'
-import { chmodSync, globSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { runInProcess } from '@orbitkv/node/in-process'
 import { openDatabase, u32 } from 'orbitkv'
 import { temporaryFolder } from '../support/files.ts'
 import { mapAll } from '../support/iterables.ts'
+import { noPostgres, startPostgres } from '../support/postgres.ts'
 
-const [postgresFolder] = globSync('/usr/lib/postgresql/*/bin/initdb').map((path) => join(path, '..'))
 const lacksSqlite = spawnSync('sqlite3', ['--version']).status !== 0 && 'sqlite3 is not installed'
-const nobody = 65_534
 
 const notes = [
   'plain',
@@ -29,8 +28,8 @@ const notes = [
   null,
 ]
 const rows = notes.map((note, index) => ({ id: index + 1, price: index * 2.5, sold: index % 2 === 0, note }))
-/** CSV writes null as an empty cell, which the advised type `optional` leaves out. */
-const withoutEmpty = rows.map(({ note, ...row }) => (note ? { ...row, note } : row))
+/** CSV writes null as an empty cell without quotes, which the advised type `optional` leaves out. */
+const withoutEmpty = rows.map(({ note, ...row }) => (note === null ? row : { ...row, note }))
 
 function insertion(quote: (text: string) => string): string {
   const values = rows.map(
@@ -54,20 +53,16 @@ async function load(folder: string, file: string, writer: string, ...flags: stri
   return mapAll(db.keyspace(file, { key: u32 }).range(), ({ value }) => value).finally(() => db.close())
 }
 
-test('the files of PostgreSQL', { skip: !postgresFolder && 'PostgreSQL is not installed' }, async (t) => {
+test('the files of PostgreSQL', { skip: noPostgres }, async (t) => {
   const folder = temporaryFolder(t).path
-  chmodSync(folder, 0o777)
-  // PostgreSQL refuses to run as root.
-  const options = { cwd: folder, stdio: 'pipe', ...(process.getuid?.() === 0 && { uid: nobody, gid: nobody }) } as const
-  execFileSync(join(postgresFolder, 'initdb'), ['-D', 'pg', '-E', 'UTF8', '--locale', 'C', '--no-sync'], options)
-  const copies = [
-    `t to '${folder}/t.tsv'`,
-    `t to '${folder}/t.csv' (format csv, header)`,
-    `t to '${folder}/quoted.csv' (format csv, header, force_quote *, delimiter ';')`,
-  ]
-  const table = insertion((text) => `convert_from('\\x${Buffer.from(text).toString('hex')}', 'UTF8')`)
-  const input = `${table}\n${copies.map((copy) => `copy ${copy}\n`).join('')}`
-  execFileSync(join(postgresFolder, 'postgres'), ['--single', '-F', '-D', 'pg', 'postgres'], { ...options, input })
+  const psql = await startPostgres(t)
+  psql(insertion((text) => `convert_from('\\x${Buffer.from(text).toString('hex')}', 'UTF8')`))
+  for (const [file, options] of [
+    ['t.tsv', 'format text'],
+    ['t.csv', 'format csv, header'],
+    ['quoted.csv', "format csv, header, force_quote *, delimiter ';'"],
+  ])
+    writeFileSync(join(folder, file), psql(`copy t to stdout (${options})`))
   const types = ['--types', 'id:number,price:number,sold:boolean,note:string']
   assert.deepEqual(
     await load(folder, 't.tsv', 'text format of PostgreSQL', '--columns', 'id,price,sold,note', ...types),

@@ -99,7 +99,7 @@ test('a record that is too large for a request does not make those before it cou
   await users.index('byMail').ready()
   const rows = Array.from({ length: 120 }, (_, at) => `u${at},m${at},${at === 110 ? 'x'.repeat(2 ** 16) : 'x'}\n`)
   writeFileSync(join(folder, 'd.csv'), `id,mail,note\n${rows.join('')}`)
-  const line = `import d.csv --key id --keyspace users --on-error skip --json --url ${url}`
+  const line = `import d.csv --key id --keyspace users --types city:optional --on-error skip --json --url ${url}`
   const { stdout, stderr } = await runInProcess(line.split(' '), { folder })
   assert.equal(stderr, '')
   const { stored, replaced, rejected } = JSON.parse(stdout)

@@ -98,14 +98,16 @@ test('a column that looks typed stops the import before its first write, and the
   const file = 'sku;price;sold;mail;zip;phone;serial;day\ntea;4,5;true;;01234;+441234567;1234567890123456789;1.2.2027\n'
   const { run, pairs } = await prepare(t, { 'a.csv': file })
   const { code, stderr } = await run('import a.csv --key sku --keyspace shop')
-  const types = 'price:decimal-comma,sold:boolean,mail:optional'
+  const types = 'price:decimal-comma,sold:boolean,mail:optional,day:date'
   assert.deepEqual([code, await pairs('shop')], [7, []])
   assert.ok(
     stderr.includes(`a.csv:2:1: the column "price" looks like a number, and has no type; pass --types ${types},`),
   )
-  await run(`import a.csv --key sku --keyspace shop --types ${types}`)
-  const texts = { zip: '01234', phone: '+441234567', serial: '1234567890123456789', day: '1.2.2027' }
-  assert.deepEqual(await pairs('shop'), [['tea', { sku: 'tea', price: 4.5, sold: true, ...texts }]])
+  await run(`import a.csv --key sku --keyspace shop --types ${types} --date-order dmy`)
+  const texts = { zip: '01234', phone: '+441234567', serial: '1234567890123456789' }
+  assert.deepEqual(await pairs('shop'), [
+    ['tea', { sku: 'tea', price: 4.5, sold: true, day: new Date('2027-02-01'), ...texts }],
+  ])
 })
 
 test('a cell is encoded by the value codec, or refused', async (t) => {

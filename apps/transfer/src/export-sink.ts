@@ -7,6 +7,7 @@ import { realDisk, syncHandle } from '@orbitkv/runtime'
 import { cliErrors } from './errors.ts'
 import { findEnd, type Kept, nothingKept } from './export.ts'
 import { csvRow, type Format, jsonLine, type Origin, preambleOf } from './formats/exported.ts'
+import type { TableWriter } from './formats/field-table.ts'
 import type { Entry } from './formats/mapping.ts'
 import { ParquetEncoder } from './formats/parquet.ts'
 import type { KeyspaceDefinition } from './keyspaces/definition.ts'
@@ -32,6 +33,8 @@ export interface SinkPlan {
   readonly path: string
   readonly format: Format | 'parquet'
   readonly keyspaces: readonly KeyspaceDefinition[]
+  /** Set for a CSV file with a column for each field. */
+  readonly table?: TableWriter | undefined
   readonly output: { bytes(bytes: Uint8Array): Promise<void> }
   /** What to do if the file exists. */
   readonly existing: 'refuse' | 'replace' | 'resume'
@@ -44,7 +47,7 @@ export async function openSink(plan: SinkPlan): Promise<ExportSink> {
   let write = (bytes: Uint8Array): Promise<void> => output.bytes(bytes)
   const parquet = format === 'parquet' && (await ParquetEncoder.open((bytes) => write(bytes), plan.version, keyspaces))
   if (file === '-') {
-    const { add, finish } = parquet || lineEncoder(format as Format, keyspaces, '', write)
+    const { add, finish } = parquet || lineEncoder(plan, '', write)
     return { kept: nothingKept, add, finish, close: async () => undefined }
   }
   const failed = (error: unknown): never => {
@@ -56,7 +59,7 @@ export async function openSink(plan: SinkPlan): Promise<ExportSink> {
   write = (bytes) => handle.appendFile(bytes).catch(failed)
   // Without the mark, Excel reads a CSV file in the system's code page.
   const mark = format === 'csv' ? '\ufeff' : ''
-  const encoder = parquet || lineEncoder(format as Format, keyspaces, kept.bytes > 0 ? undefined : mark, write)
+  const encoder = parquet || lineEncoder(plan, kept.bytes > 0 ? undefined : mark, write)
   return {
     kept,
     add: encoder.add,
@@ -96,12 +99,11 @@ async function openFile(plan: SinkPlan): Promise<{ kept: Kept; handle: FileHandl
 
 /** `start` precedes the preamble. It is undefined if the file has both already. */
 function lineEncoder(
-  format: Format,
-  keyspaces: readonly KeyspaceDefinition[],
+  { format, keyspaces, table }: SinkPlan,
   start: string | undefined,
   write: (bytes: Uint8Array) => Promise<void>,
 ): Encoder {
-  let block = start === undefined ? '' : start + preambleOf(format, keyspaces)
+  let block = start === undefined ? '' : start + (table?.header ?? preambleOf(format as Format, keyspaces))
   let isLineOpen = format === 'ndjson' && block !== ''
   async function flush(): Promise<void> {
     if (block !== '') await write(Buffer.from(block))
@@ -110,7 +112,9 @@ function lineEncoder(
   return {
     async add(entries, origin) {
       for (const entry of entries) {
-        const line = format === 'csv' ? csvRow(entry, origin, keyspaces.length > 0) : jsonLine(entry, origin)
+        const line =
+          table?.rowOf(entry) ??
+          (format === 'csv' ? csvRow(entry, origin, keyspaces.length > 0) : jsonLine(entry, origin))
         block += isLineOpen ? `,${line.slice(1)}` : line
         isLineOpen = false
         if (block.length >= blockChars) await flush()

@@ -9,6 +9,7 @@
 import { createHash } from 'node:crypto'
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import { cliErrors } from './errors.ts'
+import type { Shape } from './keyspaces/shape.ts'
 import type { Position } from './records.ts'
 import { ownKeyPrefix } from './targets/target.ts'
 
@@ -34,6 +35,8 @@ export interface FileProgress extends Omit<ProgressRecord, 'version'>, Pick<Posi
   readonly file: string
   /** The size of the rejects file when this progress was saved. A resumed import truncates the file to it. */
   readonly rejectsBytes: number
+  /** What the keyspace had stored when the import began. The import's own records must not change how it reads the rest. */
+  readonly shape: Shape
 }
 
 /** The progress key for a source: a file's absolute path or a server's address. */

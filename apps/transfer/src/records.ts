@@ -9,11 +9,11 @@
 import { crc32 } from 'node:zlib'
 import { MiB } from '@orbitkv/base'
 import { shortText } from '@orbitkv/base/text'
-import { encodeText, equalBytes } from '@orbitkv/bytes'
+import { decodeText, encodeText, equalBytes } from '@orbitkv/bytes'
 import { toTyped } from '@orbitkv/codecs'
 import { cliErrors } from './errors.ts'
-import { type Layout, type LayoutFlags, openLayout } from './formats/layout.ts'
-import { type Entry, hasRowKey } from './formats/mapping.ts'
+import { correctOrSkip, type Layout, type LayoutFlags, openLayout } from './formats/layout.ts'
+import { type Entry, hasRowKey, joinsColumns } from './formats/mapping.ts'
 import { fatal, isProblem, type Problem, Window } from './formats/window.ts'
 import type { Destinations } from './keyspaces/destinations.ts'
 import { entryProblem } from './limits.ts'
@@ -37,8 +37,7 @@ export interface Position {
 }
 
 type Placed = Position & Pick<Problem, 'line' | 'raw'>
-/** `isClash` marks a record that would replace another, which suggests that the file needs another key. */
-export type Step = Placed & ({ readonly entry: Entry } | (RecordFault & { readonly isClash?: boolean }))
+export type Step = Placed & ({ readonly entry: Entry } | RecordFault)
 
 export interface RecordReaderOptions extends LayoutFlags {
   readonly file: string
@@ -131,9 +130,15 @@ export class RecordReader {
     if (!this.#options.replaces && hasRowKey(this.#options.mapping)) await this.#refuseStored()
     // A misread quote may be what has caused a clash.
     const faults = this.#steps.filter((step) => 'problem' in step)
-    const stop = faults.find(({ isFatal }) => isFatal) ?? faults.find(({ isClash }) => isClash && !this.#options.skips)
-    const doubt = this.#layout.doubt()
-    const first = stop ?? (doubt && { ...this.position, ...doubt })
+    let doubt = this.#layout.doubt()
+    const misread = faults.find(({ isFatal }) => isFatal)
+    if (doubt !== undefined && misread === undefined) {
+      await this.#layout.surveyRest?.()
+      doubt = this.#layout.doubt()
+    }
+    if (isFirst) doubt = this.#withKeyDoubt(doubt)
+    const clash = faults.find(({ isClash }) => isClash && !this.#options.skips)
+    const first = misread ?? (doubt && { ...this.position, ...doubt }) ?? clash
     if (first !== undefined && (isFirst || doubt !== undefined)) this.#steps = [first]
     return true
   }
@@ -175,7 +180,24 @@ export class RecordReader {
     }
   }
 
-  #rejected(fault: RecordFault & { readonly isClash?: boolean }): Step {
+  /** No command changes a key codec, so a new keyspace gets the default one only for keys that are plainly text. */
+  #withKeyDoubt(doubt: Problem | undefined): Problem | undefined {
+    const steps = this.#steps.filter((step) => 'entry' in step)
+    if (!steps[0]?.entry.destination?.hasDefaultKeys) return doubt
+    const numbers = steps.filter(({ entry }) => /^-?(?:0|[1-9]\d*)(?:\.\d+)?$/.test(decodeText(entry.key)))
+    const isJoined = joinsColumns(this.#options.mapping)
+    if (!isJoined && 2 * numbers.length <= steps.length) return doubt
+    const codecs = isJoined ? 'tuple, or "partitioned tuple"' : 'one of numbers, such as u32 or u64'
+    const advice = `pass --key-codec with the codec of the application's keys: utf8 for texts, or ${codecs}`
+    if (doubt !== undefined) return { ...doubt, advice: `${doubt.advice}; since the keyspace is new, also ${advice}` }
+    return fatal(
+      steps[0].line,
+      `the keyspace is new, and its keys ${isJoined ? 'have several columns' : 'look like numbers'}`,
+      advice,
+    )
+  }
+
+  #rejected(fault: RecordFault): Step {
     const { records, digest } = this.#read
     return { ...fault, offset: this.#window.offset, records: records + 1, digest: mix(digest, 0) }
   }
@@ -235,5 +257,5 @@ function shownKey({ key, destination }: Entry): string {
 }
 
 export function recordError(file: string, { line, column, problem, advice }: Omit<Problem, 'raw'>): Error {
-  return cliErrors.bad_record({ file, line, column, problem, advice: advice ?? `correct it, or ${skipAdvice}` })
+  return cliErrors.bad_record({ file, line, column, problem, advice: advice ?? correctOrSkip })
 }

@@ -7,6 +7,7 @@
 
 import { encodeText, fromLatin1, toBase64, toLatin1 } from '@orbitkv/bytes/portable'
 import { type Codec, cannotEncode, partitionedCodec } from './codec.ts'
+import { codecErrors } from './errors.ts'
 import { isBuffer, textAt, typeOf } from './text.ts'
 
 type AnyCodec = Codec<unknown> | undefined
@@ -48,7 +49,7 @@ export function fromReadable(codec: AnyCodec, text: string): Uint8Array {
   try {
     parsed = JSON.parse(text)
   } catch (cause) {
-    throw cannotEncode(codec?.name ?? 'of the application', 'JSON, in which a text has double quotes', text, cause)
+    throw mistyped(codec?.name ?? 'of the application', 'JSON, in which a text has double quotes', text, cause)
   }
   if (codec !== undefined && holdsJson(codec) && !tagged.test(text)) return encodeText(text)
   if (tagOf(parsed) === '$encoded') return bytesOf((parsed as Members).$encoded)
@@ -72,8 +73,7 @@ export function fromTyped(codec: AnyCodec, text: string): Uint8Array {
   }
   if (text[0] === '{') return fromReadable(codec, text)
   const isFloat = codec.name === 'float64'
-  if (!(isFloat ? decimal : integer).test(text))
-    throw cannotEncode(codec.name, isFloat ? 'a number' : 'an integer', text)
+  if (!(isFloat ? decimal : integer).test(text)) throw mistyped(codec.name, isFloat ? 'a number' : 'an integer', text)
   return encode(codec, codec.name === 'u64Big' ? BigInt(text.split('.')[0]) : Number(text))
 }
 
@@ -131,6 +131,11 @@ function isDate(text: string): boolean {
   const [, day] = /^([-+\d]+-\d\d-\d\d)(?:[T ].+(?:Z|[-+]\d\d:?\d\d))?$/.exec(text) ?? []
   if (day === undefined || Number.isNaN(Date.parse(text))) return false
   return new Date(`${day}T00:00:00Z`).getUTCDate() === Number(day.slice(-2))
+}
+
+/** Every typed value is a string, so the error shows the text instead of its type. */
+function mistyped(codec: string, expected: string, text: string, cause?: unknown): Error {
+  return codecErrors.cannot_encode({ codec, expected, found: JSON.stringify(text.slice(0, 40)) }, cause)
 }
 
 function holdsJson({ name }: Codec<unknown>): boolean {

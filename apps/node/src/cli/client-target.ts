@@ -40,7 +40,7 @@ export class ClientTarget implements Target {
   readonly #isOwner: boolean
   readonly keyspace: TargetKeyspace | undefined
   #lastWrite: Promise<unknown> = Promise.resolve()
-  /** The owner's snapshot that every scan reads, which the results of `inKeyspace` share. */
+  /** The snapshot that every scan reads, which the results of `inKeyspace` share. */
   #pin: { token?: Promise<string> } = {}
 
   constructor(client: Client, label: string, clock: Clock, keyspace?: TargetKeyspace, isOwner = false) {
@@ -80,7 +80,7 @@ export class ClientTarget implements Target {
   }
 
   async *pages({ limit: left = Infinity, withExpiry: _, ...range }: ScanRange): AsyncGenerator<Entries> {
-    if (this.#isOwner) this.#pin.token ??= this.#pinnedSnapshot()
+    if (this.#isOwner) await this.pin()
     const snapshot = await this.#pin.token
     // A snapshot expires keys by the time of its revision.
     const expiredBy = this.#isOwner ? this.#clock.now() : 0
@@ -150,6 +150,12 @@ export class ClientTarget implements Target {
 
   close(): Promise<void> {
     return this.client.close()
+  }
+
+  /** Makes all scans read one snapshot, also those of the results of `inKeyspace`. A server keeps it as long as its history. */
+  async pin(): Promise<void> {
+    this.#pin.token ??= this.#isOwner ? this.#pinnedSnapshot() : this.client.snapshot().then(({ token }) => token)
+    await this.#pin.token
   }
 
   /** Resolves to the token of a snapshot that the owner retains until the client closes. */

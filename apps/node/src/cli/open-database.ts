@@ -12,9 +12,12 @@ import {
   ShardedTarget,
 } from '@orbitkv/transfer'
 import { FolderTarget, type Target } from '@orbitkv/transfer/targets'
+import type { Scanner } from '@orbitkv/transfer/typed'
 import type { Client } from 'orbitkv/client'
 import { cliErrors } from '../errors.ts'
 import type { ClientTarget } from './client-target.ts'
+import { placeOf } from './commands/records/place.ts'
+import { scannerOf } from './commands/records/store-scan.ts'
 import type { Context } from './context.ts'
 import { type Purpose, serverOf, urlOf, withTarget } from './open-target.ts'
 import { ownUrl } from './own-server.ts'
@@ -24,6 +27,10 @@ const buildPollMs = 50
 export interface OpenDatabase extends Database {
   /** The client of the server or of the directory's owner. It is undefined for an open directory, and without an HTTP address. */
   client(): Promise<Client | undefined>
+  /** Reads a keyspace that `keyspaces` has listed, also by an index. */
+  readonly scan: Scanner
+  /** Makes all later scans of a directory read one state. A server keeps a state only for a while, so that is done on request. */
+  pin(alsoOnServer: boolean): Promise<void>
 }
 
 export async function withDatabase<Result>(
@@ -52,6 +59,14 @@ export async function withDatabase<Result>(
     return {
       plain,
       client: async () => (await behindClient())?.client,
+      async *scan(view, wanted) {
+        if (isLocal) yield* scannerOf((await plain.all()).map(({ store }) => store))(view, wanted)
+        else yield* placeOf((await behindClient())!.client).scan(view, wanted)
+      },
+      async pin(alsoOnServer) {
+        if (isLocal) for (const shard of await plain.all()) shard.pin()
+        else if (alsoOnServer) await (await behindClient())?.pin()
+      },
       async keyspaces() {
         if (isLocal) return new DirectoryKeyspaces(plain)
         const target = await behindClient()

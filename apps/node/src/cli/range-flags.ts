@@ -1,5 +1,6 @@
 /** Parses the range and encoding flags shared by scan and export. */
 
+import { hasCode, messageOf } from '@orbitkv/base'
 import { bytesFromText, type Encoding } from '@orbitkv/transfer/basics'
 import type { ScanRange } from '@orbitkv/transfer/targets'
 import { cliErrors } from '../errors.ts'
@@ -48,4 +49,14 @@ export function encodingOf(args: Arguments): Encoding {
   if (args.on('hex') && args.on('base64')) throw cliErrors.flags_conflict({ first: '--hex', second: '--base64' })
   if (args.on('hex')) return 'hex'
   return args.on('base64') ? 'base64' : 'text'
+}
+
+/** Reads typed text. If it does not fit its keyspace, the error says `what` it was. */
+export async function naming<Result>(what: string, read: () => Promise<Result>): Promise<Result> {
+  try {
+    return await read()
+  } catch (error) {
+    if (!['codecs.cannot_encode', 'store.bad_range', 'cli.wrong_type'].some((code) => hasCode(error, code))) throw error
+    throw cliErrors.misfit({ what, problem: messageOf(error) }, error)
+  }
 }

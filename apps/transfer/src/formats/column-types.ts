@@ -1,157 +1,126 @@
-/** The types that `--types` gives to the columns of a CSV file, and how a cell of each becomes JSON. */
+/** The types of a file's columns, from `--types` or from the keyspace, and how a cell of each becomes a value. */
 
+import { toTagged } from '@orbitkv/codecs'
 import { cliErrors } from '../errors.ts'
-import type { Cells } from './csv.ts'
-import { fatal, type Problem } from './window.ts'
-
-interface Converter {
-  /** Takes a trimmed cell that is not empty. Returns undefined if it is not of the type. */
-  readonly toJson: (cell: string) => string | undefined
-  /** What the cell should have been. */
-  readonly expected: string
-}
-
-const converters = {
-  number: {
-    toJson: numberJson,
-    expected: 'a number such as 1234.5, without thousands separators (for a decimal comma, use the type decimal-comma)',
-  },
-  'decimal-comma': {
-    toJson: (cell) => (cell.includes('.') ? undefined : numberJson(cell.replace(',', '.'))),
-    expected: 'a number such as 1234,5, without thousands separators',
-  },
-  boolean: {
-    toJson: (cell) => (/^(t|true|yes|1)$/i.test(cell) ? 'true' : /^(f|false|no|0)$/i.test(cell) ? 'false' : undefined),
-    expected: 'true, false, t, f, yes, no, 1 or 0',
-  },
-  json: { toJson: (cell) => (isJson(cell) ? cell.replace(/[\r\n]+/g, ' ') : undefined), expected: 'JSON' },
-} satisfies Record<string, Converter>
+import type { Field } from '../keyspaces/shape.ts'
+import { type DateForm, readDate } from '../typed/dates.ts'
+import { formOfType, numberJson, numberTypes, readTyped, scalarTypes, type TextType } from '../typed/text.ts'
 
 /** `optional` is a string whose member is left out if the cell is empty. */
-export type ColumnType = 'string' | 'optional' | keyof typeof converters
+export type ColumnType = TextType | 'optional'
 
-const columnTypes: readonly string[] = ['string', 'optional', ...Object.keys(converters)]
+export interface CellForms extends DateForm {
+  /** The types of `--types`, by the names that it gives. */
+  readonly types?: ReadonlyMap<string, ColumnType> | undefined
+  /** The cells that stand for null. */
+  readonly nulls?: readonly string[] | undefined
+}
 
-/** Parses the value of `--types`, such as `price:number,sold:boolean`. Throws `cli.flag_invalid`. */
+export interface Column {
+  /** The name of its member in a record. */
+  readonly name: string
+  readonly type: TextType
+  /** What has decided the type. An `open` column is a text for as long as its cells are plainly text. */
+  readonly origin: 'given' | 'stored' | 'open'
+  /** Whether an empty cell without quotes is the empty text, and not null. */
+  readonly keepsEmpty: boolean
+  /** Whether a record leaves out its member instead of having null. */
+  readonly omitsNull: boolean
+  readonly field?: Pick<Field, 'types' | 'blank'> | undefined
+}
+
+/** Why a cell has no value. */
+export class Misfit {
+  readonly fault: string
+  readonly remedy: string | undefined
+
+  constructor(cell: string, { name, type, origin }: Column, forms: CellForms, form: string = formOfType(type)) {
+    const stored = origin === 'stored' ? ', which the keyspace has there' : ''
+    this.fault = `${JSON.stringify(name)} is ${JSON.stringify(cell.slice(0, 60))}, not ${form}${stored}`
+    this.remedy = remedyFor(cell, type, forms)
+  }
+}
+
+export const nullMarker: RegExp = /^(?:NULL|null|NA|N\/A|n\/a|#N\/A|None|\\N)$/
+export const zoneAdvice = 'name the zone of its times with --time-zone, such as UTC or Europe/Berlin'
+export const orderAdvice = 'pass --date-order dmy if the day comes first, or --date-order mdy if the month does'
+
+const columnTypes: readonly string[] = ['string', 'optional', ...scalarTypes.slice(1)]
+
+/** Parses the value of `--types`, such as `price:number,tags:string[]`. Throws `cli.flag_invalid`. */
 export function parseColumnTypes(given: string): Map<string, ColumnType> {
   const types = new Map<string, ColumnType>()
   // A column's name may contain commas and colons.
-  const pair = new RegExp(`(.+?): *(${columnTypes.join('|')}) *(?:,|$)`, 'gys')
+  const pair = new RegExp(`(.+?): *(optional|(?:${scalarTypes.join('|')})(?:\\[\\])?) *(?:,|$)`, 'gys')
   const pairs = [...given.matchAll(pair)]
   for (const [, column, type] of pairs) types.set(column.trim(), type as ColumnType)
   if (pairs.length > 0 && pairs.map(([text]) => text).join('') === given) return types
-  const fault = `must list COLUMN:TYPE, where TYPE is one of ${columnTypes.join(', ')}`
+  const fault = `must list COLUMN:TYPE, where TYPE is one of ${columnTypes.join(', ')}, or an array such as number[]`
   throw cliErrors.flag_invalid({ flag: '--types', given, fault, command: 'import' })
+}
+
+/** As in SQL, records without a value never repeat a unique one, so a field of a unique index is left out instead of being null. */
+export function columnOf(
+  name: string,
+  given: ColumnType | undefined,
+  field?: Pick<Field, 'types' | 'blank' | 'isUnique'>,
+): Column {
+  const { types = [], blank, isUnique = false } = field ?? {}
+  if (given === 'optional') return { name, type: 'string', origin: 'given', keepsEmpty: false, omitsNull: true }
+  if (given) return { name, type: given, origin: 'given', keepsEmpty: given === 'string', omitsNull: isUnique }
+  const [type, origin] = types.length === 1 ? [types[0], 'stored' as const] : (['string', 'open'] as const)
+  const keepsEmpty = type === 'string' && blank === 'empty' && !isUnique
+  return { name, type, origin, keepsEmpty, omitsNull: isUnique || blank === 'missing', field }
+}
+
+/** An empty cell is null, unless it is a string. */
+export function cellValue(cell: string | null, column: Column, forms: CellForms): unknown {
+  const { type, origin } = column
+  if (cell === null || type === 'string') return cell
+  const text = cell.trim()
+  const value = text === '' ? null : readTyped(text, type, forms)
+  if (value === undefined) return new Misfit(text, column, forms)
+  return origin === 'stored' && isRounded(text, type) ? new Misfit(text, column, forms, 'a number up to 2^53') : value
 }
 
 /** Most cells need none, and the test takes a fraction of the time of `JSON.stringify`. */
 const needsEscapes = /[^ !#-[\]-\ud7ff]/
 
-/** The JSON of a cell. An empty cell is null, unless it is a string. */
-export function cellJson(cell: string | null, type: ColumnType = 'string'): string | { readonly fault: string } {
+/** The readable JSON of a cell. Numbers keep their digits. */
+export function cellJson(cell: string | null, column: Column, forms: CellForms): string | Misfit {
+  const { type } = column
   if (cell === null) return 'null'
-  if (type === 'string' || type === 'optional') return needsEscapes.test(cell) ? JSON.stringify(cell) : `"${cell}"`
+  if (type === 'string') return needsEscapes.test(cell) ? JSON.stringify(cell) : `"${cell}"`
   const text = cell.trim()
-  if (text === '') return 'null'
-  const { toJson, expected } = converters[type]
-  return toJson(text) ?? { fault: `is ${JSON.stringify(text.slice(0, 60))}, not ${expected}` }
+  const digits = numberTypes.includes(type) ? numberJson(text, type) : undefined
+  if (digits !== undefined && digits.length < 16) return digits
+  const value = cellValue(text, column, forms)
+  if (value instanceof Misfit) return value
+  return digits ?? (type === 'json' && text !== '' ? text.replace(/[\r\n]+/g, ' ') : JSON.stringify(toTagged(value)))
 }
 
-/** Keeps the digits as written, since a double may not hold them. */
-function numberJson(cell: string): string | undefined {
-  const parts = /^([+-]?)(\d*)(?:\.(\d*))?(e[+-]?\d+)?$/i.exec(cell)
-  if (parts === null || !Number.isFinite(Number(cell))) return undefined
-  const [, sign, whole, fraction = '', exponent = ''] = parts
-  return `${sign === '-' ? sign : ''}${whole.replace(/^0+/, '') || '0'}${fraction && `.${fraction}`}${exponent}`
+/** Whether a program would read another integer than the cell has. */
+export function isRounded(text: string, type: TextType): boolean {
+  return type === 'number' && text.length > 15 && /^[-+]?\d+$/.test(text) && !Number.isSafeInteger(Number(text))
 }
 
-function isJson(cell: string): boolean {
-  try {
-    JSON.parse(cell)
-    return true
-  } catch {
-    return false
+function remedyFor(cell: string, type: TextType, forms: CellForms): string | undefined {
+  if (nullMarker.test(cell))
+    return `pass --null ${shellWord([...(forms.nulls ?? []), cell].join())} if it marks a missing value`
+  if (type.startsWith('date')) {
+    const zoned = { ...forms, timeZone: 'UTC' }
+    if (readTyped(cell, type, zoned) !== undefined) return zoneAdvice
+    if ((['dmy', 'mdy'] as const).some((dateOrder) => readDate(cell, { ...zoned, dateOrder }))) return orderAdvice
   }
+  const others = numberTypes.includes(type)
+    ? numberTypes.filter((other) => other !== type && numberJson(cell, other))
+    : []
+  const readings = new Map(others.toReversed().map((other) => [numberJson(cell, other), other]))
+  if (isRounded(cell, type)) return 'give the column the type bigint or string'
+  const choices = Array.from(readings, ([json, other]) => `${other} if it is ${json}`)
+  return choices.length > 0 ? `give the column the type ${choices.join(', or ')}` : undefined
 }
 
-interface Evidence {
-  readonly index: number
-  /** The first line that speaks for a type. */
-  line: number
-  filled: number
-  numbers: number
-  booleans: number
-  objects: number
-  hasEmpty: boolean
-  hasDecimalComma: boolean
-  /** Whether it has digits that a number would change, as postal codes, phone numbers and long ids do. */
-  hasCode: boolean
-}
-
-/** Finds the columns that would reach a keyspace as text, although the file may mean something else. It never guesses. */
-export class UntypedColumns {
-  readonly #header: readonly string[]
-  readonly #columns: Evidence[]
-  readonly #given: ReadonlyMap<string, ColumnType>
-  /** Whether a cell is a whole value, which may be JSON and cannot be left out. */
-  readonly #isValue: boolean
-
-  constructor(header: readonly string[], indexes: number[], given: ReadonlyMap<string, ColumnType>, isValue: boolean) {
-    const none = { line: 0, filled: 0, numbers: 0, booleans: 0, objects: 0 }
-    this.#columns = indexes.map((index) => ({
-      index,
-      ...none,
-      hasEmpty: false,
-      hasDecimalComma: false,
-      hasCode: false,
-    }))
-    this.#header = header
-    this.#given = given
-    this.#isValue = isValue
-  }
-
-  observe(cells: Cells, line: number): void {
-    for (const column of this.#columns) {
-      const cell = cells[column.index]?.trim()
-      if (cell === undefined) continue
-      if (cell !== '') column.filled++
-      if (cell === '') column.hasEmpty = !this.#isValue
-      else if (/^(\+|0\d|\d{16})\d*$/.test(cell)) column.hasCode = true
-      else if (/^[+-]?(\d[\d.,]*|\.\d+)(e[+-]?\d+)?$/i.test(cell) && !/\.\d+\.\d{1,2}(\.|$)|\.\d{1,2}\./.test(cell)) {
-        column.numbers++
-        column.hasDecimalComma ||= /,(?!\d{3}([.,]|$))/.test(cell)
-      } else if (/^(true|false|TRUE|FALSE|True|False|t|f)$/.test(cell)) column.booleans++
-      else if (this.#isValue && /^["[{]/.test(cell) && isJson(cell)) column.objects++
-      else continue
-      column.line ||= line
-    }
-  }
-
-  /** The stop that prints the `--types` to pass, if any column needs one. */
-  get problem(): Problem | undefined {
-    const found = this.#columns.flatMap((column) => {
-      const type = likelyType(column)
-      return type === undefined ? [] : { name: this.#header[column.index].trim(), type, line: column.line }
-    })
-    if (found.length === 0) return undefined
-    const types = [...this.#given, ...found.map(({ name, type }) => [name, type])].map((pair) => pair.join(':')).join()
-    const argument = /^[\w:,.-]+$/.test(types) ? types : `'${types.replaceAll("'", "'\\''")}'`
-    const [{ name, type, line }] = found
-    const seen =
-      type === 'optional'
-        ? 'has empty cells'
-        : `looks like ${type === 'json' ? 'JSON' : `a ${type.replace('decimal-comma', 'number')}`}`
-    return fatal(
-      line,
-      `the column ${JSON.stringify(name.slice(0, 60))} ${seen}, and has no type`,
-      `pass --types ${argument}, with the type string for any column that is to stay as it is`,
-    )
-  }
-}
-
-function likelyType({ filled, numbers, booleans, objects, ...column }: Evidence): ColumnType | undefined {
-  if (2 * numbers > filled && !column.hasCode) return column.hasDecimalComma ? 'decimal-comma' : 'number'
-  if (2 * booleans > filled) return 'boolean'
-  if (2 * objects > filled) return 'json'
-  return column.hasEmpty ? 'optional' : undefined
+export function shellWord(text: string): string {
+  return /^[\w:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`
 }

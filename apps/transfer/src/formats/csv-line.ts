@@ -28,3 +28,24 @@ export function escapeCell(cell: string): string {
 export function unescapeCell(cell: string): string {
   return cell.startsWith("'") ? cell.slice(1) : cell
 }
+
+/**
+ * Where the list separator is the semicolon, quotes in the middle of a line protect nothing. A cell then also begins after each
+ * semicolon and line end of a text.
+ */
+const innerFormula = /[;\t\r\n][ "]*[=+\-@＝＋－＠]/
+const innerStart = /(?<=[;\t\r\n])(?=[ "]*['=+\-@＝＋－＠])/g
+
+export function hasInnerFormula(cell: string): boolean {
+  return innerFormula.test(cell)
+}
+
+/** Puts an apostrophe wherever a formula could begin, and before a text that could be taken for no value. */
+export function guardCell(text: string): string {
+  const inner = text.replace(innerStart, "'")
+  return /^(?:[\s'=+\-@＝＋－＠]|(?:null)?$)/.test(text) ? `'${inner}` : inner
+}
+
+export function unguardCell(cell: string): string {
+  return unescapeCell(cell).replace(/(?<=[;\t\r\n])'/g, '')
+}

@@ -34,6 +34,7 @@ export interface Dialect {
   readonly isPadded?: boolean
   /** Whether the file is known to follow RFC 4180, as an export does. */
   readonly isStandard?: boolean
+  readonly hasQuotedHeader?: boolean
 }
 
 export function optionsOf({ delimiter, quoting, isPadded = false }: Dialect, lineEnd: string): Options {
@@ -88,8 +89,12 @@ export class CsvParser implements Parser<Cells> {
   #isFlushed = false
   /** What the file has shown so far: a quoted cell, or a quote inside an unquoted one. */
   #quotes: 'quoted' | 'bare' | undefined
+  readonly #cell: RegExp
+  #split: { readonly raw: Uint8Array; readonly quoted: readonly boolean[] } | undefined
 
   constructor(dialect: Dialect, line: number) {
+    const delimiter = `\\x${dialect.delimiter.charCodeAt(0).toString(16).padStart(2, '0')}`
+    this.#cell = new RegExp(`${delimiter} *((?:"[^"]*")+)?[^${delimiter}]*`, 'g')
     this.#dialect = dialect
     this.#line = line
   }
@@ -118,6 +123,18 @@ export class CsvParser implements Parser<Cells> {
     if (doubt !== undefined) return fatal(line, doubt, nameTheDialect)
     if (hasQuote) this.#quotes ??= 'quoted'
     return { record: hasBackslash && this.#dialect.hasEscapes ? cells.map(this.#unescape) : cells, line, raw }
+  }
+
+  /** Whether a cell is known to be text, as a quoted one is. A writer that quotes its header and a whole row says nothing by that. */
+  isQuoted(raw: Uint8Array, index: number): boolean {
+    const { quoting, hasQuotedHeader } = this.#dialect
+    if (quoting === 'none' || this.#quotes !== 'quoted' || !raw.includes(quote)) return false
+    if (this.#split?.raw !== raw) {
+      const cells = (this.#dialect.delimiter + (raw as Buffer).toString('latin1')).matchAll(this.#cell)
+      const quoted = Array.from(cells, ([, inQuotes]) => inQuotes !== undefined)
+      this.#split = { raw, quoted: hasQuotedHeader && quoted.every(Boolean) ? [] : quoted }
+    }
+    return this.#split.quoted[index] === true
   }
 
   /** Until a file has a quote, splitting its lines is enough, and takes a fifth off the time of an import. */
@@ -215,7 +232,8 @@ export class CsvParser implements Parser<Cells> {
     const escaping = this.#dialect.hasEscapes
       ? 'leave out --backslash-escapes if backslashes are text, or pass'
       : 'or pass --backslash-escapes if quotes are written as \\",'
-    const quoting = code === 'CSV_QUOTE_NOT_CLOSED' ? '' : '--quoting if this quote is text, or '
+    const quoting =
+      code === 'CSV_QUOTE_NOT_CLOSED' || this.#dialect.quoting ? '' : '--quoting if this quote is text, or '
     return fatal(this.#line, problem, `correct it, ${escaping} ${quoting}--no-quoting if all quotes are text`)
   }
 }

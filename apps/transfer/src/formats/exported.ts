@@ -10,7 +10,7 @@ import { fromReadable, fromTyped, type KeyspaceCodecs, toReadable, toTyped } fro
 import { definitionJson, type KeyspaceDefinition, parseDefinition } from '../keyspaces/definition.ts'
 import { type Destination, type Destinations, fit, holdsJson, holdsText } from '../keyspaces/destinations.ts'
 import type { Cells } from './csv.ts'
-import { csvLine, escapeCell, isFormula, unescapeCell } from './csv-line.ts'
+import { csvLine, escapeCell, hasInnerFormula, isFormula, unescapeCell } from './csv-line.ts'
 import { bytesFromJson, fromBase64, jsonFromBytes, textFromBytes } from './encoding.ts'
 import { memberText } from './json-text.ts'
 import type { Entry, Mapped, Mapping, Unmapped } from './mapping.ts'
@@ -38,7 +38,13 @@ export function preambleOf(format: Format, keyspaces: readonly KeyspaceDefinitio
     const members = keyspaces.map((one) => `${JSON.stringify(one.name)}:${definitionJson(one)}`)
     return members.length === 0 ? '' : `{"definitions":{${members}}`
   }
-  const rows = keyspaces.map((one) => ['', definitionJson(one), 'definition', '', escapeCell(one.name)])
+  const rows = keyspaces.map((one) => [
+    '',
+    definitionJson(one).replaceAll(';', '\\u003b'),
+    'definition',
+    '',
+    escapeCell(one.name),
+  ])
   return [exportedColumns.slice(0, rows.length > 0 ? 5 : 4), ...rows].map(csvLine).join('')
 }
 
@@ -62,16 +68,22 @@ export function csvRow(entry: Entry, origin: Origin | undefined, hasKeyspaces: b
   const rest = [expiresAt > 0 ? String(expiresAt) : '', ...(hasKeyspaces ? [escapeCell(origin?.name ?? '')] : [])]
   const keyText = exactText(key)
   const valueText = exactText(value)
-  if (keyText === undefined || valueText === undefined || control.test(keyText) || control.test(valueText))
-    return csvLine([textFromBytes(key, 'base64'), textFromBytes(value, 'base64'), 'base64', ...rest])
-  if (!isFormula(keyText) && !isFormula(valueText)) return csvLine([keyText, valueText, 'utf8', ...rest])
-  return csvLine([escapeCell(keyText), escapeCell(valueText), 'escaped', ...rest])
+  if (!isSafeText(keyText) || !isSafeText(valueText))
+    return csvLine([...[key, value].map((bytes) => escapeCell(textFromBytes(bytes, 'base64'))), 'base64', ...rest])
+  // Under the semicolon, the first cell is the whole line, so even a negative number begins a formula there.
+  const isSigned = keyText[0] === '-'
+  if (!isSigned && !isFormula(keyText) && !isFormula(valueText)) return csvLine([keyText, valueText, 'utf8', ...rest])
+  return csvLine([isSigned ? `'${keyText}` : escapeCell(keyText), escapeCell(valueText), 'escaped', ...rest])
+}
+
+function isSafeText(text: string | undefined): text is string {
+  return text !== undefined && !control.test(text) && !hasInnerFormula(text)
 }
 
 const decoders = new Map<string, (cell: string) => Uint8Array | undefined>([
   ['', (cell) => Buffer.from(cell)],
   ['utf8', (cell) => Buffer.from(cell)],
-  ['base64', fromBase64],
+  ['base64', (cell) => fromBase64(unescapeCell(cell))],
   ['escaped', (cell) => Buffer.from(unescapeCell(cell))],
 ])
 
@@ -153,7 +165,7 @@ function defined(members: readonly (readonly [keyspace: string, json: unknown])[
   return { definitions: parsed as KeyspaceDefinition[], hasRecord }
 }
 
-function parseJson(text: string): unknown {
+export function parseJson(text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {

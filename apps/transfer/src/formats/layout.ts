@@ -1,21 +1,27 @@
 /** Combines the parser and the mapping that a file needs, from its format, its start and the flags. */
 
 import { counted } from '@orbitkv/base/text'
+import type { Cells } from './csv.ts'
 import type { Format } from './exported.ts'
+import { tableMapping } from './field-table.ts'
 import { nestedArrayPath } from './json-path.ts'
 import { JsonStreamParser } from './json-stream.ts'
 import {
+  type CsvMapping,
+  checkingWidth,
   csvMapping,
   extraColumn,
   jsonMapping,
   type Mapped,
   type MappingContext,
   type MappingFlags,
-  sizeFault,
+  missingMember,
+  type Refusal,
   wantedColumns,
 } from './mapping.ts'
 import { type JsonRecord, jsonValuesMax, NdjsonParser } from './ndjson.ts'
-import { isBlankRow, openTable, otherHeader, type TableFlags } from './table.ts'
+import { isBlankRow, openTable, otherHeader, type TableFlags, tableMark } from './table.ts'
+import { sizeFault } from './values.ts'
 import { fatal, isProblem, notUtf8, type Parsed, type Problem, type Window } from './window.ts'
 
 export interface LayoutFlags extends TableFlags {
@@ -31,11 +37,15 @@ export interface Layout {
   next(number: number): Parsed<Mapped> | undefined
   /** What the records so far suggest about the whole file, if that must stop the import. */
   doubt(): Problem | undefined
+  /** After a doubt, reads the rest of the file for the sake of `doubt` alone, so that its advice holds for every record. */
+  surveyRest?(): Promise<void>
   /** What was detected or skipped. */
   notes(): string[]
   /** The path of an array of objects in the first JSON record. */
   readonly nestedArray?: string | undefined
 }
+
+export const correctOrSkip = 'correct it, or skip such records with --on-error skip'
 
 export async function openLayout(
   window: Window,
@@ -71,7 +81,8 @@ function openJson(
   const parser = layout
     ? new JsonStreamParser({ valuesMax, layout, arrayPath: isMap ? undefined : arrayPath })
     : new NdjsonParser(valuesMax)
-  const map = jsonMapping(isMap ? { key: 'key', value: 'value', hasExactKeys: true } : mapping, context)
+  const names = new Set<string>()
+  const map = jsonMapping(isMap ? { key: 'key', value: 'value', hasExactKeys: true } : mapping, context, names)
   let again: Parsed<JsonRecord> | undefined
   function next(number: number): Parsed<Mapped> | undefined {
     const parsed = again ?? parser.next(window)
@@ -85,9 +96,15 @@ function openJson(
     const advice = nestedArray
       ? `pass --array ${nestedArray} if the records are nested in that array`
       : 'leave out --key if the file is one object whose members are the keys'
-    return { ...step, problem, advice: `${advice}; otherwise correct it, or skip such records with --on-error skip` }
+    return { ...step, problem, advice: `${advice}; otherwise ${correctOrSkip}` }
   }
-  return { next, doubt: () => undefined, notes: () => [], nestedArray }
+  let isChecked = false
+  function doubt(): Problem | undefined {
+    const refusal = isChecked ? undefined : missingMember(mapping, context.destinations.shape, [...names])
+    isChecked = refusal === undefined
+    return refusal && fatal(1, refusal.problem, refusal.advice)
+  }
+  return { next, doubt, notes: () => [], nestedArray }
 }
 
 async function openCsv(window: Window, flags: LayoutFlags, context: MappingContext): Promise<Layout | Problem> {
@@ -104,28 +121,46 @@ async function openCsv(window: Window, flags: LayoutFlags, context: MappingConte
   const twice = names.find((name) => name !== '' && seen.size === seen.add(name).size)
   if (twice !== undefined)
     return fatal(line, `the header names ${JSON.stringify(twice.slice(0, 60))} twice`, otherHeader)
-  const { map, untyped } = csvMapping(header, mapping, context)
-  const extra = extraColumn(header, mapping)
-  if (extra !== undefined)
-    return fatal(
-      line,
-      `the column ${JSON.stringify(extra.slice(0, 60))} would be lost`,
-      'keep whole records with --key key',
-    )
+  const planned = await planOf(header, mapping, context, table.delimiter)
+  if ('problem' in planned) return fatal(line, planned.problem, planned.advice)
+  const { map, survey, columns: valueColumns } = planned
+  const { nulls = [''] } = mapping
+  const nullable = [...valueColumns].filter(([, { keepsEmpty }]) => !keepsEmpty || mapping.nulls)
+  let row: Uint8Array
+  // Where null has an escape of its own, an empty cell is the empty text.
+  const isQuoted = (index: number): boolean => flags.hasEscapes === true || parser.isQuoted(row, index)
+  /** As in PostgreSQL, quotes make a text of a cell that would otherwise be null. */
+  function withNulls(record: Cells): Cells {
+    let cells: (string | null)[] | undefined
+    for (const [index, { type, keepsEmpty }] of nullable) {
+      const cell = record[index]
+      if (!nulls.includes(cell as string) || (cell === '' && keepsEmpty)) continue
+      if (type === 'string' && (cell === '' ? isQuoted(index) : parser.isQuoted(row, index))) continue
+      cells ??= [...record]
+      cells[index] = null
+    }
+    return cells ?? record
+  }
   let repeatedHeaders = 0
+  let isSurveying = false
   function next(number: number): Parsed<Mapped> | undefined {
     for (;;) {
       const parsed = parser.next(window)
       if (parsed === undefined || isProblem(parsed)) return parsed
       const { record, line, raw } = parsed
-      if (isBlankRow(record)) continue
+      // psql ends its output with the number of rows.
+      if (isBlankRow(record) || (record.length === 1 && /^\(\d+ rows?\)$/.test(record[0] as string))) continue
       if (names.every((name, index) => name === (record[index]?.trim() ?? ''))) {
         // One cell alone may just as well be a record.
         if (names.length === 1) return { problem: 'equals the header', line, column: 1, raw }
         repeatedHeaders++
         continue
       }
-      const result = map(record, number)
+      row = raw
+      const cells = withNulls(record)
+      if (record.length >= valueColumns.size) survey?.observe(record, cells, line, isQuoted)
+      if (isSurveying) continue
+      const result = map(cells, number)
       if ('fault' in result) {
         // The column is exact only for a row of one line without quotes.
         const before = record.slice(0, Math.max(result.field, 0))
@@ -135,7 +170,6 @@ async function openCsv(window: Window, flags: LayoutFlags, context: MappingConte
           before.reduce((column: number, cell) => column + (cell?.length ?? 2) + 1, 1),
         )
       }
-      untyped?.observe(record, line)
       return { record: result, line, raw }
     }
   }
@@ -143,12 +177,47 @@ async function openCsv(window: Window, flags: LayoutFlags, context: MappingConte
     repeatedHeaders > 0
       ? [`skipped ${counted(repeatedHeaders, 'line')} with the ${columns ? 'names' : 'header'} again`]
       : []
-  return { next, doubt: () => untyped?.problem, notes: () => [...table.notes, ...repeated()] }
+  async function surveyRest(): Promise<void> {
+    isSurveying = true
+    for (let step = next(0); step === undefined ? !window.final : !(step as Problem).isFatal; step = next(0))
+      if (step === undefined) await window.more()
+  }
+  return { next, doubt: () => survey?.problem(), surveyRest, notes: () => [...table.notes, ...repeated()] }
+}
+
+async function planOf(
+  header: readonly string[],
+  flags: MappingFlags,
+  context: MappingContext,
+  delimiter: string,
+): Promise<CsvMapping | Refusal> {
+  if (header.some((name) => name.startsWith(tableMark))) {
+    if ((flags.key ?? flags.keyTemplate) !== undefined)
+      return { problem: 'this export has its keys', advice: 'leave out --key' }
+    const map = await tableMapping(header, flags, context.destinations)
+    if (typeof map !== 'string')
+      return {
+        map: checkingWidth(
+          header.map((name) => (name.startsWith(tableMark) ? '' : name)),
+          map,
+          false,
+        ),
+        columns: new Map(),
+      }
+    return { problem: map, advice: 'keep the header of the export, and name the type of a new column with --types' }
+  }
+  const { refusal, ...planned } = csvMapping(header, flags, context, delimiter)
+  const extra = extraColumn(header, flags)
+  if (extra === undefined) return refusal ?? planned
+  return {
+    problem: `the column ${JSON.stringify(extra.slice(0, 60))} would be lost`,
+    advice: 'keep whole records with --key key',
+  }
 }
 
 function mapped({ line, raw }: Pick<Problem, 'line' | 'raw'>, record: Mapped, column: number): Parsed<Mapped> {
   if (!('fault' in record)) return { record, line, raw }
-  return record.advice === undefined
-    ? { problem: record.fault, line, column, raw }
-    : fatal(line, record.fault, record.advice)
+  const { fault: problem, advice, remedy, isClash = false } = record
+  if (advice !== undefined) return fatal(line, problem, advice)
+  return { problem, line, column, raw, isClash, ...(remedy && { advice: `${remedy}; otherwise ${correctOrSkip}` }) }
 }

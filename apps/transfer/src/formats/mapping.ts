@@ -5,19 +5,20 @@
  * mapped is reported with the offending column. exported.ts has the mappings of exports.
  */
 
-import { KiB, MiB } from '@orbitkv/base'
 import { counted } from '@orbitkv/base/text'
 import { cliErrors } from '../errors.ts'
 import type { KeyspaceDefinition } from '../keyspaces/definition.ts'
 import { type Destination, type Destinations, fit, holdsJson, holdsText } from '../keyspaces/destinations.ts'
-import { serverValueBytesMax } from '../limits.ts'
-import { type ColumnType, cellJson, UntypedColumns } from './column-types.ts'
+import { fieldFinder, missingField, type Shape } from '../keyspaces/shape.ts'
+import { storedTypeOf } from '../typed/text.ts'
+import { ColumnSurvey } from './column-survey.ts'
+import { type CellForms, type Column, type ColumnType, cellJson, columnOf, Misfit } from './column-types.ts'
 import type { Cells } from './csv.ts'
-import { bytesFromJson } from './encoding.ts'
 import { expiryOfCell, exportedColumns, exportedCsv, exportedJson } from './exported.ts'
 import { memberText } from './json-text.ts'
 import type { JsonRecord } from './ndjson.ts'
 import { findColumn, isBlankRow } from './table.ts'
+import { cellWriter, fieldFault, fieldName, memberWriter, misfitFault, objectWriter, rowWriter } from './values.ts'
 
 export interface Entry {
   readonly key: Uint8Array
@@ -36,6 +37,10 @@ export interface Unmapped {
   readonly field: number
   /** Set if the fault concerns the whole file, so that skipping the record would not help. */
   readonly advice?: string
+  /** A flag that would read the record. */
+  readonly remedy?: string | undefined
+  /** Set if the record differs from the keyspace's own, which suggests that the whole file does. */
+  readonly isClash?: boolean
 }
 
 /** If a line `hasRecord` besides its definitions, it is mapped again once these are known. */
@@ -47,13 +52,11 @@ export type Mapped =
 /** Converts a record to an entry, or explains why it cannot. `number` is the record's one-based position in its file. */
 export type Mapping<Record> = (record: Record, number: number) => Mapped
 
-export interface MappingFlags {
+export interface MappingFlags extends CellForms {
   readonly key?: string | undefined
   readonly keyTemplate?: string | undefined
   readonly separator?: string | undefined
   readonly value?: string | undefined
-  /** The types of a CSV file's columns. Any other column is a string. */
-  readonly types?: ReadonlyMap<string, ColumnType> | undefined
   /** Whether the keys of a CSV file keep their surrounding spaces, and a key may be empty. */
   readonly hasExactKeys?: boolean
 }
@@ -69,10 +72,11 @@ export interface MappingContext {
 /** `{row}` is zero-padded to this width, so keys sort in row order for up to 10^10 rows. */
 const rowDigits = 10
 const rowName = 'row'
+const keepKey = 'pass --exact-keys if it is a key'
 const emptyKey = 'has an empty key'
 
-/** JSON takes up to six times the space of its text, so the size of a longer row is computed before the row is built. */
-const smallRowChars = 512 * KiB
+/** What a spreadsheet leaves in a column of keys: a rounded number, or the label of a row of sums. */
+const unlikelyKey = /^(?:\d(?:[.,]\d+)?E\+\d+|(?:Grand )?Total:?|TOTAL)$/
 
 /** The maximum number of omitted field names to report. In NDJSON, every record may introduce new names. */
 const unusedNamesMax = 20
@@ -90,12 +94,30 @@ export function hasRowKey(flags: MappingFlags): boolean {
   return keyParts(flags)?.some((part) => typeof part !== 'string' && part.row) ?? false
 }
 
+/** Whether the key joins several columns, which a program could just as well keep as a tuple. */
+export function joinsColumns({ key, separator }: MappingFlags): boolean {
+  return key?.includes(',') === true && !key.includes(`{${rowName}}`) && (separator ?? ':') === ':'
+}
+
+export interface CsvMapping {
+  readonly map: Mapping<Cells>
+  /** The columns of the value that can be null, by their places in the header. */
+  readonly columns: ReadonlyMap<number, Column>
+  readonly survey?: ColumnSurvey | undefined
+  /** Why the keyspace cannot take a file with this header. */
+  readonly refusal?: Refusal | undefined
+}
+
+export type Refusal = NonNullable<ReturnType<typeof missingField>>
+
 /** The mapping of a CSV file with this header. Errors: `cli.key_needed`, `cli.no_key_column`, `cli.keyspace_unfit`. */
 export function csvMapping(
   header: readonly string[],
   given: MappingFlags,
-  { file, destinations, valueBytesMax, unused }: MappingContext,
-): { map: Mapping<Cells>; untyped?: UntypedColumns } {
+  context: MappingContext,
+  delimiter = ',',
+): CsvMapping {
+  const { file, destinations, unused } = context
   const listed = header.slice(0, 100).join(', ').slice(0, 1000)
   const indexOf = (column: string): number => {
     const index = findColumn(header, column)
@@ -106,9 +128,10 @@ export function csvMapping(
   if (!hasKey && (findColumn(header, 'key') < 0 || findColumn(header, 'value') < 0))
     throw cliErrors.key_needed({ file, columns: listed })
   if (!hasKey && findColumn(header, 'encoding') >= 0)
-    return { map: checkingWidth(header, exportedCsv(header, destinations), true) }
+    return { map: checkingWidth(header, exportedCsv(header, destinations), true), columns: new Map() }
   const flags = hasKey ? given : { ...given, key: 'key', value: 'value' }
   const destination = destinations.chosen(flags.value === undefined ? 'records' : 'cells')
+  const { shape } = destinations
   const isTuple = hasTuples(destination, flags)
   const keyFields = keyParts(flags)!.map((part) =>
     typeof part === 'string' ? part : part.row ? -1 : indexOf(part.column),
@@ -121,15 +144,36 @@ export function csvMapping(
     if (unused.size < unusedNamesMax) unused.add(name.trim() || `column_${index + 1}`)
   }
   const types: (ColumnType | undefined)[] = []
-  for (const [column, type] of flags.types ?? []) types[indexOf(column)] = type
+  const find = fieldFinder(shape)
+  // `optional` may also name an indexed field that the file lacks.
+  for (const [column, type] of flags.types ?? [])
+    if (type !== 'optional' || findColumn(header, column) >= 0 || !find(column)?.index) types[indexOf(column)] = type
+  const elements = keyIndexes.map((index, at) =>
+    index < 0 ? columnOf(rowName, 'number') : columnOf(header[index], types[index], { types: shape.key[at] ?? [] }),
+  )
+  const names = header.map((name) => name.trim())
+  const taken = new Set(names)
+  const columns = names.map((name, index): Column => {
+    if (index === valueIndex && holdsJson(destination?.codecs.value))
+      return { ...columnOf(name, types[index], { types: shape.value }), keepsEmpty: true }
+    if (destination === undefined || valueIndex >= 0 || name === '') return columnOf(name, types[index] ?? 'string')
+    const found = find(name)
+    // Two columns never share a field.
+    const field = found && (found.name === name || taken.size < taken.add(found.name).size) ? found : undefined
+    const at = keyIndexes.indexOf(index)
+    if (at < 0 || field?.types.length) return columnOf(field?.name ?? name, types[index], field ?? absent(shape))
+    // A key column that the records do not have yet gets the type that it has in the key.
+    const own = isTuple ? elements[at].field?.types : keyTypesOf(destination, flags)
+    return columnOf(field?.name ?? name, types[index], { types: own ?? [] })
+  })
   const valueOf =
     valueIndex < 0
-      ? rowWriter(header, types, valueBytesMax)
-      : cellWriter(header[valueIndex], valueIndex, types[valueIndex], destination)
+      ? rowWriter(columns, flags, context, destination)
+      : cellWriter(columns[valueIndex], valueIndex, flags, destination)
   const map: Mapping<Cells> = (cells, number) => {
     let text = ''
     let isEmpty = true
-    const elements: string[] = []
+    const tuple: string[] = []
     for (const part of keyFields) {
       if (typeof part === 'string') {
         text += part
@@ -137,32 +181,71 @@ export function csvMapping(
       }
       const written = part < 0 ? rowText(number) : (cells[part] ?? '')
       const cell = flags.hasExactKeys ? written : written.trim()
+      if (isEmpty && !flags.hasExactKeys && unlikelyKey.test(cell) && destination?.codecs.key?.name !== 'float64')
+        return {
+          fault: `the key ${cell} may be a spreadsheet's sum or rounding`,
+          field: part,
+          remedy: keepKey,
+          isClash: true,
+        }
       isEmpty &&= cell === ''
       text += cell
-      const element = isTuple ? cellJson(cell, part < 0 ? 'number' : types[part]) : ''
-      if (typeof element !== 'string') return fieldFault(header[part], element.fault, part)
-      if (isTuple) elements.push(element)
+      const element = isTuple ? cellJson(cell, elements[tuple.length], flags) : ''
+      if (element instanceof Misfit) return misfitFault(element, elements[tuple.length], part)
+      if (isTuple) tuple.push(element)
     }
     if (isEmpty && !flags.hasExactKeys) return { fault: emptyKey, field: keyIndexes[0] }
-    const key = keyOf(text, elements, destination)
+    const key = keyOf(text, tuple, destination)
     if (typeof key === 'string') return { fault: key, field: keyIndexes[0] }
     const expiresAt = expiryIndex < 0 ? 0 : expiryOfCell(cells[expiryIndex], expiryIndex)
     if (typeof expiresAt !== 'number') return expiresAt
     const value = valueOf(cells)
     return value instanceof Uint8Array ? { key, value, expiresAt, destination } : value
   }
-  // A key column that is the text of its key is a text in the record too.
-  const needsType = (index: number): boolean =>
-    keyIndexes.includes(index) && index !== valueIndex
-      ? isTuple || (valueIndex < 0 && !holdsText(destination?.codecs.key))
-      : valueIndex < 0 || (index === valueIndex && holdsJson(destination?.codecs.value))
-  const indexes = [...header.keys()].filter((index) => header[index].trim() !== '' && !types[index] && needsType(index))
-  const untyped = new UntypedColumns(header, indexes, flags.types ?? new Map(), valueIndex >= 0)
-  return { map: checkingWidth(header, map, !hasKey), ...(destination && { untyped }) }
+  const watched = new Map([...columns.entries()].filter(([, { origin }]) => origin !== 'given'))
+  for (const [at, index] of keyIndexes.entries())
+    if (isTuple && elements[at].origin === 'open') watched.set(index, elements[at])
+    else if (watched.get(index)?.type === 'string' && watched.get(index)?.origin === 'stored') watched.delete(index)
+  const isValue = valueIndex >= 0
+  const typed = [...columns.keys()].filter((index) => columns[index].type !== 'string')
+  return {
+    map: checkingWidth(header, map, !hasKey),
+    columns: new Map([...columns.entries()].filter(([at]) => (isValue ? at === valueIndex : !keyIndexes.includes(at)))),
+    survey:
+      watched.size > 0 ? new ColumnSurvey({ header, columns: watched, typed, forms: flags, delimiter }) : undefined,
+    refusal:
+      (isTuple ? keyRefusal(shape, elements) : undefined) ??
+      (isValue ? undefined : missingMember(flags, shape, names.filter(Boolean))),
+  }
+}
+
+/** A field that none of the stored records has is left out where it has no value. */
+function absent({ hasRecords }: Shape): Column['field'] {
+  return hasRecords ? { types: [], blank: 'missing' } : undefined
+}
+
+/** The type of a key column under a codec other than a tuple, if the codec decides it. */
+function keyTypesOf({ codecs: { key }, hasDefaultKeys }: Destination, flags: MappingFlags): Shape['value'] {
+  if (holdsJson(key) || (hasDefaultKeys && joinsColumns(flags))) return []
+  return [holdsText(key) ? 'string' : key?.name === 'u64Big' ? 'bigint' : 'number']
+}
+
+function keyRefusal({ key }: Shape, elements: readonly Column[]): Refusal | undefined {
+  const differs = ({ type }: Column, at: number): boolean => key[at].length === 1 && key[at][0] !== storedTypeOf(type)
+  if (key.length === 0 || (elements.length === 1 && /json|]/.test(elements[0].type))) return undefined
+  if (key.length === elements.length && !elements.some(differs)) return undefined
+  return {
+    problem: `the keys would be [${elements.map(({ type }) => type).join(', ')}], and the keyspace has [${key.map((types) => types.join(' or ')).join(', ')}]`,
+    advice: 'name one column for each element in --key, with the type of that element',
+  }
 }
 
 /** A row may differ from the header only by the empty cells that spreadsheets leave at the end. */
-function checkingWidth(header: readonly string[], mapping: Mapping<Cells>, dropsUnnamed: boolean): Mapping<Cells> {
+export function checkingWidth(
+  header: readonly string[],
+  mapping: Mapping<Cells>,
+  dropsUnnamed: boolean,
+): Mapping<Cells> {
   const named = header.findLastIndex((name) => name.trim() !== '') + 1
   const dropped = dropsUnnamed ? [...header.keys()].filter((index) => header[index].trim() === '') : []
   return (cells, number) => {
@@ -176,13 +259,30 @@ function checkingWidth(header: readonly string[], mapping: Mapping<Cells>, drops
   }
 }
 
-/** The mapping of JSON objects. */
-export function jsonMapping(flags: MappingFlags, { destinations, unused }: MappingContext): Mapping<JsonRecord> {
+/** The mapping of JSON objects. It adds the names of their members to `seen`. */
+export function jsonMapping(
+  flags: MappingFlags,
+  { destinations, unused }: MappingContext,
+  seen: Set<string> = new Set(),
+): Mapping<JsonRecord> {
   const parts = keyParts(flags)
   if (parts === undefined) return exportedJson(destinations)
   const wanted = wantedColumns(flags)
   const destination = destinations.chosen(flags.value === undefined ? 'records' : 'cells')
+  const { shape } = destinations
   const isTuple = hasTuples(destination, flags)
+  const valueOf =
+    flags.value === undefined
+      ? objectWriter(flags, shape, destination, seen)
+      : memberWriter(flags.value, flags, shape, destination)
+  /** An element gets the type that the stored keys have in its place. */
+  function elementOf({ fields, text }: JsonRecord, name: string, at: number): string | Unmapped {
+    const column = columnOf(name, undefined, { types: shape.key[at] ?? [] })
+    const [found, json] = [fields[name], memberText(text, name)]
+    if (column.origin === 'open' || typeof found === 'object') return json
+    const element = cellJson(typeof found === 'string' ? found : json, column, flags)
+    return element instanceof Misfit ? misfitFault(element, column, 0) : element
+  }
   return (record, number) => {
     let text = ''
     let isEmpty = true
@@ -195,7 +295,9 @@ export function jsonMapping(flags: MappingFlags, { destinations, unused }: Mappi
       const name = part.row ? '' : fieldName(record, part.column)
       if (name === undefined) return fieldFault(part.column, 'is missing')
       const found = part.row ? rowText(number) : record.fields[name]
-      if (isTuple) elements.push(part.row ? String(number) : memberText(record.text, name))
+      const element = !isTuple ? '' : part.row ? String(number) : elementOf(record, name, elements.length)
+      if (typeof element !== 'string') return element
+      if (isTuple) elements.push(element)
       else if (typeof found === 'object') return fieldFault(name, 'must be a string or a number to be part of a key')
       isEmpty &&= found === ''
       // Numbers keep their original digits, which a double might not represent.
@@ -204,16 +306,18 @@ export function jsonMapping(flags: MappingFlags, { destinations, unused }: Mappi
     if (isEmpty && !flags.hasExactKeys) return { fault: emptyKey, field: 0 }
     const key = /\p{Surrogate}/u.test(text) ? 'the key has an unpaired surrogate' : keyOf(text, elements, destination)
     if (typeof key === 'string') return { fault: key, field: 0 }
-    if (flags.value === undefined) return { key, value: Buffer.from(record.text), expiresAt: 0, destination }
-    for (const name in record.fields) {
-      if (unused.size < unusedNamesMax && !unused.has(name) && !wanted.includes(name) && findColumn(wanted, name) < 0)
-        unused.add(name)
-    }
-    const value = memberValue(record, flags.value, destination)
-    return value instanceof Uint8Array
-      ? { key, value, expiresAt: 0, destination }
-      : fieldFault(flags.value, value.fault)
+    if (flags.value !== undefined)
+      for (const name in record.fields)
+        if (unused.size < unusedNamesMax && !unused.has(name) && findColumn(wanted, name) < 0) unused.add(name)
+    const value = valueOf(record)
+    return value instanceof Uint8Array ? { key, value, expiresAt: 0, destination } : value
   }
+}
+
+/** Says why records with these names would be left out of an index. */
+export function missingMember(flags: MappingFlags, shape: Shape, names: readonly string[]): Refusal | undefined {
+  const known = [...wantedColumns(flags), ...(flags.types?.keys() ?? [])]
+  return names.length === 0 ? undefined : missingField(shape, names, (name) => findColumn(known, name) >= 0)
 }
 
 /** Whether each column of --key is an element of a tuple. */
@@ -228,55 +332,6 @@ function keyOf(text: string, elements: readonly string[], destination: Destinati
   if (rounded !== undefined) return `a tuple would round the number ${rounded.slice(0, 60)}; make it a string`
   const isWhole = elements.length === 1 && elements[0][0] === '['
   return fit('key', destination.codecs.key, elements.length === 0 ? text : isWhole ? elements[0] : `[${elements}]`)
-}
-
-function fieldFault(name: string, fault: string, field = 0): Unmapped {
-  return { fault: `${JSON.stringify(name)} ${fault}`, field }
-}
-
-function fieldName({ fields }: JsonRecord, wanted: string): string | undefined {
-  if (Object.hasOwn(fields, wanted)) return wanted
-  const names = Object.keys(fields)
-  return names[findColumn(names, wanted)]
-}
-
-/** A JSON field as a value. Where text or bytes are stored, a string gives its text, and {"base64": …} its bytes. */
-function memberValue(
-  record: JsonRecord,
-  wanted: string,
-  destination: Destination | undefined,
-): Uint8Array | { readonly fault: string } {
-  const name = fieldName(record, wanted)
-  const codec = destination?.codecs.value
-  if (name !== undefined && holdsJson(codec)) return Buffer.from(memberText(record.text, name))
-  const found = name === undefined ? null : record.fields[name]
-  if (name === undefined || found === null) return { fault: 'is missing or null' }
-  if (codec !== undefined && !holdsText(codec)) {
-    const value = fit('value', codec, typeof found === 'string' ? found : memberText(record.text, name))
-    return typeof value === 'string' ? { fault: `is refused, since ${value}` } : value
-  }
-  const isBytes =
-    typeof found === 'string' || (codec?.name !== 'utf8' && Object.keys(found as object).join() === 'base64')
-  return isBytes ? bytesFromJson(found) : Buffer.from(memberText(record.text, name))
-}
-
-/** Writes one cell as a value: as it is for a plain key, and by the value codec for a keyspace. */
-function cellWriter(
-  name: string,
-  field: number,
-  type: ColumnType | undefined,
-  destination: Destination | undefined,
-): (cells: Cells) => Uint8Array | Unmapped {
-  const codec = destination?.codecs.value
-  return (cells) => {
-    const cell = cells[field]
-    const isJson = holdsJson(codec) || (cell !== null && type !== undefined && type !== 'string' && type !== 'optional')
-    const text = isJson ? cellJson(cell, type) : cell
-    if (text === null) return fieldFault(name, 'is null', field)
-    if (typeof text !== 'string') return fieldFault(name, text.fault, field)
-    const value = codec === undefined || holdsJson(codec) ? Buffer.from(text) : fit('value', codec, text)
-    return typeof value === 'string' ? { fault: value, field } : value
-  }
 }
 
 /** A part of a key: literal text, a column, or the record number. */
@@ -313,62 +368,6 @@ function templateParts(template: string): KeyPart[] {
 
 function rowText(number: number): string {
   return String(number).padStart(rowDigits, '0')
-}
-
-/** Writes a row as a JSON object in column order. Unnamed columns appear only if they are not empty. */
-function rowWriter(
-  header: readonly string[],
-  types: readonly (ColumnType | undefined)[],
-  valueBytesMax: number | undefined,
-): (fields: Cells) => Uint8Array | Unmapped {
-  const names = header.map((name) => name.trim())
-  const unnamedCount = names.filter((name) => name === '').length
-  const labels = names.map(
-    (name, i) => `${JSON.stringify(name === '' && unnamedCount > 1 ? `column_${i + 1}` : name)}:`,
-  )
-  return (fields) => {
-    const isLarge = charsOf(fields) > smallRowChars
-    const fault = isLarge ? sizeFault(fields, valueBytesMax) : undefined
-    if (fault !== undefined) return fault
-    const parts: Uint8Array[] = []
-    let json = '{'
-    let comma = ''
-    for (let i = 0; i < labels.length; i++) {
-      if ((names[i] === '' || types[i] === 'optional') && !fields[i]) continue
-      const cell = cellJson(fields[i], types[i])
-      if (typeof cell !== 'string') return fieldFault(names[i], cell.fault, i)
-      json += `${comma}${labels[i]}${cell}`
-      comma = ','
-      if (!isLarge) continue
-      // The bytes are outside the heap.
-      parts.push(Buffer.from(json))
-      json = ''
-    }
-    const last = Buffer.from(`${json}}`)
-    return isLarge ? Buffer.concat([...parts, last]) : last
-  }
-}
-
-function charsOf(fields: Cells): number {
-  let chars = 0
-  for (const field of fields) chars += field?.length ?? 0
-  return chars
-}
-
-/** Refuses cells that are far too large for one value. A smaller row is refused later, with the exact size of its value. */
-export function sizeFault(cells: Cells, limit = serverValueBytesMax): Unmapped | undefined {
-  const fields = cells.map((cell) => cell ?? '')
-  const charsMax = Math.max(limit, 4 * MiB)
-  const large = fields.findIndex(({ length }) => length > charsMax)
-  if (large >= 0)
-    return { fault: `a cell has ${fields[large].length} characters, the limit is ${limit} bytes`, field: large }
-  let chars = 0
-  for (const field of fields)
-    for (let at = 0; at < field.length; at += smallRowChars)
-      chars += JSON.stringify(field.slice(at, at + smallRowChars)).length - 2
-  return chars > charsMax
-    ? { fault: `the row has ${chars} characters as JSON, the limit is ${limit} bytes`, field: 0 }
-    : undefined
 }
 
 /** Without --key, returns the first named column that is not part of the export format. */

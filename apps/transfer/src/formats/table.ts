@@ -32,6 +32,9 @@ interface Line {
   readonly isQuoted: boolean
 }
 
+/** The start of the header's last cell in an export with a column for each field. */
+export const tableMark = 'orbitkv-table-1:'
+
 export const otherHeader =
   'correct the header, or name its line with --header-line; for a file without one, pass --columns'
 
@@ -71,9 +74,13 @@ export async function openTable(
     return fatal(line, 'the quotes around a cell may be a part of its text', advice)
   }
   const quoting = flags.quoting ?? (isTsv && flags.hasEscapes && !first?.isQuoted ? 'none' : undefined)
-  const isStandard = (isTsv && hasHeader && first?.isQuoted) || (flags.isStandard && cells.includes('encoding'))
+  const isStandard =
+    (isTsv && hasHeader && first?.isQuoted) ||
+    (flags.isStandard && cells.some((cell) => cell === 'encoding' || cell.startsWith(tableMark)))
   const isPadded = hasHeader && cells.slice(1).some((cell) => /^ +\S/.test(cell))
-  const parser = new CsvParser({ ...flags, delimiter, quoting, isPadded, isStandard: isStandard === true }, line)
+  const hasQuotedHeader = hasHeader && first?.isQuoted === true
+  const dialect = { ...flags, delimiter, quoting, isPadded, hasQuotedHeader, isStandard: isStandard === true }
+  const parser = new CsvParser(dialect, line)
   let header = hasHeader ? parser.next(window) : undefined
   for (; hasHeader && header === undefined && !window.final; header = parser.next(window)) await window.more()
   if (header !== undefined && isProblem(header)) return { advice: otherHeader, ...header }
@@ -139,7 +146,7 @@ export function findColumn(header: readonly string[], name: string): number {
   return -1
 }
 
-function foldName(name: string): string {
+export function foldName(name: string): string {
   return name
     .normalize()
     .toLowerCase()

@@ -78,6 +78,8 @@ export interface Problem {
   readonly advice?: string
   /** Skipping is impossible, because the next record cannot be found, or because the whole file may be misread. */
   readonly isFatal?: boolean
+  /** The record clashes with another, or with the keyspace's types, which suggests that the whole file needs another flag. */
+  readonly isClash?: boolean
   readonly line: number
   /** The one-based column of the problem, in characters. */
   readonly column: number

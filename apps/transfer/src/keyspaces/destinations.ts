@@ -8,12 +8,15 @@ import { bytes, type Codec, codecsOf, fromTyped, type KeyspaceCodecs } from '@or
 import { labelOf } from '@orbitkv/store'
 import { cliErrors } from '../errors.ts'
 import type { KeyspaceDefinition } from './definition.ts'
+import { noShape, type Shape } from './shape.ts'
 
 export interface Destination {
   readonly definition: KeyspaceDefinition
   readonly codecs: KeyspaceCodecs
   /** Tells it from the import's other keyspaces. The plain keys have 0. */
   readonly number: number
+  /** Set if the import would create it with a key codec that nobody has named. */
+  readonly hasDefaultKeys?: boolean
 }
 
 export interface KeyspaceFlags {
@@ -26,6 +29,8 @@ export interface KeyspaceFlags {
 export type ValueForm = 'records' | 'cells' | 'encoded'
 
 export class Destinations {
+  /** What the keyspace of --keyspace has stored. */
+  shape: Shape = noShape
   readonly #flags: KeyspaceFlags
   readonly #list: () => Promise<readonly KeyspaceDefinition[]>
   #stored: readonly KeyspaceDefinition[] = []
@@ -38,9 +43,15 @@ export class Destinations {
   }
 
   /** `list` gives the target's keyspaces. It is called only if the flags or the file name a keyspace. */
-  static async open(flags: KeyspaceFlags, list: () => Promise<readonly KeyspaceDefinition[]>): Promise<Destinations> {
+  static async open(
+    flags: KeyspaceFlags,
+    list: () => Promise<readonly KeyspaceDefinition[]>,
+    shapeOf?: (keyspace: KeyspaceDefinition) => Promise<Shape>,
+  ): Promise<Destinations> {
     const destinations = new Destinations(flags, list)
     if (flags.keyspace !== undefined) destinations.#stored = await list()
+    const stored = destinations.#stored.find(({ name }) => name === flags.keyspace)
+    if (stored !== undefined && shapeOf !== undefined) destinations.shape = await shapeOf(stored)
     return destinations
   }
 
@@ -105,7 +116,8 @@ export class Destinations {
       )
     if (form === 'records' && !holdsJson(codecs.value) && !holdsText(codecs.value))
       throw refuse(`its value codec ${valueCodec} cannot hold a whole record`, 'name one column with --value')
-    this.#byName.set('', { definition, codecs, number: 1 })
+    const hasDefaultKeys = form !== 'encoded' && !stored && this.#flags.keyCodec === undefined
+    this.#byName.set('', { definition, codecs, number: 1, hasDefaultKeys })
     return this.#byName.get('')
   }
 

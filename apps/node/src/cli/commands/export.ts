@@ -2,17 +2,20 @@
 
 import { basename, resolve } from 'node:path'
 import { prefixEnd } from '@orbitkv/bytes'
-import { codecsOf, fromTyped } from '@orbitkv/codecs'
+import { codecsOf, partitionedCodec } from '@orbitkv/codecs'
+import { KeyspaceView, type RangeTexts } from '@orbitkv/store/stored'
 import {
   type ExportSink,
   type KeyspaceDefinition,
+  type Keyspaces,
   notExported,
   type Origin,
   openSink,
-  ShardedTarget,
+  tableWriter,
 } from '@orbitkv/transfer'
 import { exportFormatOf } from '@orbitkv/transfer/basics'
-import { FolderTarget, type ScanRange, ServerTarget, type Target } from '@orbitkv/transfer/targets'
+import { type ScanRange, ServerTarget, type Target } from '@orbitkv/transfer/targets'
+import { KeyReader } from '@orbitkv/transfer/typed'
 import { cliErrors } from '../../errors.ts'
 import { counted, escapeText } from '../../text.ts'
 import { version } from '../../version.ts'
@@ -20,10 +23,16 @@ import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { stoppedError } from '../interrupts.ts'
 import { type OpenDatabase, withDatabase } from '../open-database.ts'
-import { encodingOf, rangeOf } from '../range-flags.ts'
+import { encodingOf, naming, rangeOf } from '../range-flags.ts'
 import { Progress } from '../terminal/progress.ts'
 
 const bounds = ['prefix', 'gt', 'gte', 'lt', 'lte'] as const
+/** A resumed export would read another snapshot than its first part. */
+const conflicts = {
+  resume: ['force', 'table', 'partition'],
+  plain: ['keyspace', 'partition'],
+  partition: [...bounds, 'hex', 'base64'],
+}
 const acceptLoss =
   'pass --plain for only the plain values, or --on-error skip for all that an export can hold; `orbit backup` copies everything'
 
@@ -37,7 +46,7 @@ interface Part {
 interface Selection {
   readonly parts: readonly Part[]
   readonly keyspaces: readonly KeyspaceDefinition[]
-  /** What --on-error skip has accepted to leave out. */
+  /** What a flag has accepted to leave out. */
   readonly omissions: readonly string[]
 }
 
@@ -49,16 +58,21 @@ export async function exportFile(context: Context): Promise<number> {
   const format = exportFormatOf(file, args.text('format'))
   const foreign =
     format === 'etcd'
-      ? ['keyspace', 'plain', 'on-error']
+      ? ['keyspace', 'plain', 'on-error', 'partition', 'table']
       : ['source', 'source-password', 'bump-revision', 'skip-hash-check']
   const misplaced = foreign.find((flag) => args.typed(flag))
   if (misplaced !== undefined) throw cliErrors.flag_not_here({ flag: `--${misplaced}`, what: `the format ${format}` })
   if (format === 'etcd') return (await import('./export-etcd.ts')).exportEtcd(context)
   const range = { ...rangeOf(args, encodingOf(args)), withExpiry: true }
   if (toOutput && args.on('resume')) throw cliErrors.resume_needs_file({ flag: '--resume' })
-  if (args.on('resume') && args.on('force')) throw cliErrors.flags_conflict({ first: '--resume', second: '--force' })
-  if (args.on('plain') && args.typed('keyspace'))
-    throw cliErrors.flags_conflict({ first: '--plain', second: '--keyspace' })
+  for (const [first, others] of Object.entries(conflicts)) {
+    const second = args.typed(first) && others.find((other) => args.typed(other))
+    if (second) throw cliErrors.flags_conflict({ first: `--${first}`, second: `--${second}` })
+  }
+  if (args.on('table') && !args.typed('keyspace'))
+    throw cliErrors.flag_needs_flag({ flag: '--table', other: '--keyspace' })
+  if (args.on('table') && format !== 'csv')
+    throw cliErrors.flag_not_here({ flag: '--table', what: `the format ${format}` })
   if (format === 'parquet' && args.on('resume'))
     throw cliErrors.flag_not_here({ flag: '--resume', what: 'the format parquet, which cannot be resumed' })
   const startedAt = clock.monotonic()
@@ -69,7 +83,8 @@ export async function exportFile(context: Context): Promise<number> {
     if (database.plain instanceof ServerTarget && args.text('on-error') === 'skip')
       database.plain.onPartial = (note) => accepted.add(note)
     const path = resolve(context.folder, file)
-    const sink = await openSink({ file, path, format, keyspaces, output, existing, version })
+    const table = args.on('table') ? await tableWriter(keyspaces[0], parts[0].target.pages(parts[0].range)) : undefined
+    const sink = await openSink({ file, path, format, keyspaces, table, output, existing, version })
     try {
       const { records, finished } = await exportInto(context, parts, sink)
       await sink.finish(finished)
@@ -101,9 +116,9 @@ export async function exportFile(context: Context): Promise<number> {
 /** Throws `cli.left_out` if the target has data that the export cannot hold, and that no flag has deselected. */
 async function select({ args }: Context, database: OpenDatabase, range: ScanRange): Promise<Selection> {
   const { plain } = database
-  if (plain instanceof FolderTarget || plain instanceof ShardedTarget)
-    for (const shard of await plain.all()) shard.pin()
-  const name = args.text('keyspace')
+  const [name, partition] = [args.text('keyspace'), args.text('partition')]
+  await database.pin(partition !== undefined || args.on('table'))
+  if (partition !== undefined) return selectPartition(database, partition, name)
   const plainPart = { target: plain, origin: undefined, range }
   if (name === undefined && (args.on('plain') || bounds.some((bound) => range[bound] !== undefined))) {
     if (!args.on('plain') && args.text('on-error') !== 'skip') await refuseRangeOfNothing(database, range)
@@ -117,12 +132,48 @@ async function select({ args }: Context, database: OpenDatabase, range: ScanRang
   const all = await database.keyspaces()
   const keyspaces = await all.list(name)
   if (name !== undefined && keyspaces.length === 0) throw cliErrors.no_keyspace({ keyspace: name })
-  const parts = keyspaces.map((keyspace): Part => {
-    const origin = { name: keyspace.name, codecs: codecsOf(keyspace) }
-    const own = encodingOf(args) === 'text' ? typedRange(range, origin) : range
-    return { target: all.targetOf(keyspace), origin, range: own }
-  })
+  const texts = Object.fromEntries(bounds.map((bound) => [bound, args.text(bound)]))
+  const isTyped = name !== undefined && encodingOf(args) === 'text'
+  const { prefix: _, ...rest } = range
+  const own = isTyped ? { ...rest, ...(await typedRange(database, keyspaces[0], texts)) } : range
+  const parts = keyspaces.map((keyspace) => partOf(all, keyspace, own))
   return { parts: name === undefined ? [plainPart, ...parts] : parts, keyspaces, omissions }
+}
+
+async function selectPartition(
+  database: OpenDatabase,
+  partition: string,
+  name: string | undefined,
+): Promise<Selection> {
+  const all = await database.keyspaces()
+  const listed = await all.list(name)
+  const keyspaces = listed.filter(({ keyCodec }) => keyCodec === partitionedCodec)
+  if (keyspaces.length === 0 || partition.trimStart()[0] === '[') {
+    const fault =
+      keyspaces.length > 0
+        ? 'must be one element, such as acme or "7"'
+        : `there is no partitioned keyspace ${name ?? 'here'}`
+    throw cliErrors.flag_invalid({ flag: '--partition', given: partition, fault, command: 'export' })
+  }
+  const parts: Part[] = []
+  for (const keyspace of keyspaces)
+    parts.push(
+      partOf(all, keyspace, { ...(await typedRange(database, keyspace, { prefix: partition })), withExpiry: true }),
+    )
+  const omissions = listed
+    .filter((one) => !keyspaces.includes(one))
+    .map((one) => `${one.name}, which has no partitions`)
+  return { parts, keyspaces, omissions }
+}
+
+function partOf(all: Keyspaces, keyspace: KeyspaceDefinition, range: ScanRange): Part {
+  return { target: all.targetOf(keyspace), origin: { name: keyspace.name, codecs: codecsOf(keyspace) }, range }
+}
+
+function typedRange({ scan }: OpenDatabase, keyspace: KeyspaceDefinition, texts: RangeTexts): Promise<ScanRange> {
+  return naming(`the range of ${keyspace.name}`, () =>
+    new KeyReader(new KeyspaceView(keyspace as never), scan).range(texts),
+  )
 }
 
 /** A range selects plain values, so in a database that has only keyspaces it would always give an empty file. */
@@ -140,27 +191,6 @@ async function refuseRangeOfNothing(database: OpenDatabase, range: ScanRange): P
     advice:
       'name the keyspace of the range with --keyspace, or pass --plain for the plain values, of which there are none',
   })
-}
-
-/** Encodes the bounds by the key codec. A prefix of a tuple covers the keys that begin with its elements. */
-function typedRange({ prefix, ...range }: ScanRange, { name, codecs: { key: codec } }: Origin): ScanRange {
-  function encode(bound: string, typed: Uint8Array): Uint8Array {
-    const given = Buffer.from(typed).toString()
-    try {
-      if (bound === 'prefix' && codec?.prefixEnd === undefined)
-        throw new Error('its keys have no prefixes; use --gte and --lt')
-      return fromTyped(codec, given)
-    } catch (error) {
-      const fault = `does not fit the key codec of ${name} (${(error as Error).message})`
-      throw cliErrors.flag_invalid({ flag: `--${bound}`, given, fault, command: 'export' })
-    }
-  }
-  const typed: { -readonly [Name in keyof ScanRange]: ScanRange[Name] } = range
-  for (const bound of bounds) if (typed[bound] !== undefined) typed[bound] = encode(bound, typed[bound])
-  if (prefix === undefined) return typed
-  const gte = encode('prefix', prefix)
-  const lt = codec!.prefixEnd!(gte)
-  return { ...typed, gte, ...(lt && { lt }) }
 }
 
 async function exportInto(

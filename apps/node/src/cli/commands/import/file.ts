@@ -3,7 +3,6 @@
 import { basename, resolve } from 'node:path'
 import { KiB } from '@orbitkv/base'
 import {
-  type Database,
   DatabaseWriter,
   Destinations,
   encodeProgress,
@@ -16,9 +15,12 @@ import {
   Rejects,
   recordError,
   runImport,
+  type Shape,
   type Source,
+  shapeOf,
   textOf,
   untilAborted,
+  zoneOf,
 } from '@orbitkv/transfer'
 import { cliErrors } from '../../../errors.ts'
 import { counted, escapeBytes, exactText, thousands } from '../../../text.ts'
@@ -26,13 +28,13 @@ import type { Arguments } from '../../args/parse.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { stoppedError } from '../../interrupts.ts'
-import { withDatabase } from '../../open-database.ts'
+import { type OpenDatabase, withDatabase } from '../../open-database.ts'
 import { Progress } from '../../terminal/progress.ts'
 import { type ImportSummary, noCounts, printAdvice, rejectsPathOf, summaryLines } from './summary.ts'
 
 /** A longer record is truncated in the rejects file, where its line number locates the original. */
 const rejectBytesMax = 4096 * KiB
-const progressVersion = 2
+const progressVersion = 3
 /** The flags that decide which entries the records become. */
 const decidingTexts = [
   'key',
@@ -43,6 +45,9 @@ const decidingTexts = [
   'encoding',
   'keyspace',
   'types',
+  'null',
+  'time-zone',
+  'date-order',
   'columns',
   'array',
 ]
@@ -92,12 +97,13 @@ async function unlessStopped<Result>({ interrupts }: Context, work: Promise<Resu
   return result
 }
 
-async function importInto(context: Context, plan: Plan, text: Text, database: Database): Promise<ImportSummary> {
+async function importInto(context: Context, plan: Plan, text: Text, database: OpenDatabase): Promise<ImportSummary> {
   const { clock, interrupts } = context
   const { file, path, options, key } = plan
   const startedAt = clock.monotonic()
   const target = new DatabaseWriter(database)
-  const read = (from: Text): Promise<Reading> => openReading(context, plan, from, database, target)
+  const read = (from: Text, shape?: Shape): Promise<Reading> =>
+    openReading(context, plan, from, database, target, shape)
   const { reader, destinations, earlier } = await unlessStopped(context, resumed(context, plan, text, database, read))
   const rejects =
     plan.rejects === undefined
@@ -127,7 +133,7 @@ async function importInto(context: Context, plan: Plan, text: Text, database: Da
         key &&
         (({ records, digest }, now, rejectsBytes) => {
           const record = { version: progressVersion, file: path, records, digest, ...now, options, rejectsBytes }
-          return { key, value: encodeProgress<FileProgress>(record), expiresAt: 0 }
+          return { key, value: encodeProgress<FileProgress>({ ...record, shape: destinations.shape }), expiresAt: 0 }
         }),
       report: ({ records, offset }) => progress.update(records, offset),
     })
@@ -161,12 +167,17 @@ async function openReading(
   { args }: Context,
   { file, format, delimiter, mapping, rejects }: Plan,
   text: Text,
-  database: Database,
+  database: OpenDatabase,
   writer: DatabaseWriter,
+  earlier: Shape | undefined,
 ): Promise<Reading> {
   const keyspace = args.text('keyspace')
   const flags = { keyspace, keyCodec: args.text('key-codec'), valueCodec: args.text('value-codec') }
-  const destinations = await Destinations.open(flags, async () => (await database.keyspaces()).list(keyspace))
+  const destinations = await Destinations.open(
+    flags,
+    async () => (await database.keyspaces()).list(keyspace),
+    async (stored) => earlier ?? shapeOf(stored, database.scan),
+  )
   const reader = await RecordReader.open(
     {
       file,
@@ -197,19 +208,19 @@ async function resumed(
   { args, notes, json }: Context,
   { file, options, key, source }: Plan,
   text: Text,
-  { plain }: Database,
-  read: (text: Text) => Promise<Reading>,
+  { plain }: OpenDatabase,
+  read: (text: Text, shape?: Shape) => Promise<Reading>,
 ): Promise<Reading & { readonly earlier?: FileProgress }> {
   const value = key === undefined || args.on('restart') ? undefined : await plain.get(key)
-  const reading = await read(text)
-  if (value === undefined) return reading
+  if (value === undefined) return read(text)
   const earlier: FileProgress = JSON.parse(Buffer.from(value).toString())
+  const reading = await read(text, earlier.shape)
   const tell = (line: string): void => (json ? undefined : notes.line(line))
   if (earlier.version !== progressVersion) {
     tell(`starting ${file} over, since another release has begun it`)
     return reading
   }
-  const flagsOf = (all: string): string[] => all.split(/ (?=--)/).filter((flag) => !flag.startsWith('--types '))
+  const flagsOf = (all: string): string[] => all.split(/ (?=--)/).filter((flag) => !/^--(types|null) /.test(flag))
   const isExtended = flagsOf(earlier.options).every((flag) => flagsOf(options).includes(flag))
   if (isExtended) await reading.reader.skip(earlier.records)
   const { records, digest } = reading.reader.position
@@ -222,7 +233,7 @@ async function resumed(
   if (options === earlier.options)
     throw cliErrors.file_changed({ file, what: `its first ${counted(earlier.records, 'record')} differ` })
   tell(`starting ${file} over, since the new flag changes how it is read`)
-  return read(await textOf(source, args.text('encoding')))
+  return read(await textOf(source, args.text('encoding')), earlier.shape)
 }
 
 /** Returns a function that converts a rejected record to its JSON document in the rejects file. */
@@ -244,12 +255,15 @@ function planOf(context: Context, format: FileFormat, source: Source): Plan {
     separator: args.text('separator'),
     value: args.text('value'),
     types: types === undefined ? undefined : parseColumnTypes(types),
+    nulls: args.text('null')?.split(','),
+    timeZone: timeZoneOf(args),
+    dateOrder: args.text('date-order') as MappingFlags['dateOrder'],
     hasExactKeys: args.on('exact-keys'),
   }
   const hasKey = (mapping.key ?? mapping.keyTemplate) !== undefined
   if (mapping.value !== undefined && !hasKey) throw cliErrors.flag_needs_flag({ flag: '--value', other: '--key' })
   if (types !== undefined && !args.typed('keyspace')) {
-    if (!hasKey) throw cliErrors.flag_needs_flag({ flag: '--types', other: '--key' })
+    if (!hasKey) throw cliErrors.flag_needs_flag({ flag: '--types', other: '--key or --keyspace' })
     if (mapping.value !== undefined) throw cliErrors.flags_conflict({ first: '--types', second: '--value' })
   }
   if (args.on('quoting') && args.on('no-quoting'))
@@ -274,6 +288,16 @@ function planOf(context: Context, format: FileFormat, source: Source): Plan {
     options,
     rejects: rejectsPathOf(context, isPipe ? 'standard-input' : file),
     key: isPipe ? undefined : progressKey(path),
+  }
+}
+
+function timeZoneOf(args: Arguments): string | undefined {
+  const given = args.text('time-zone')
+  try {
+    return given === undefined ? undefined : zoneOf(given).name
+  } catch {
+    const fault = 'must be a zone such as UTC, Europe/Berlin or +01:00'
+    throw cliErrors.flag_invalid({ flag: '--time-zone', given: given as string, fault, command: 'import' })
   }
 }
 

@@ -144,7 +144,7 @@ for (const [name, content, flags, message] of [
     'no-type.csv',
     () => 'id,n\n',
     '--key id --types n:int',
-    /one of string, optional, number, decimal-comma, boolean, json/,
+    /one of string, optional, number, decimal-comma, .*boolean, date, json/,
   ],
   ['no-column.csv', () => 'id,n\n', '--key id --types m:number', /has no column m/],
   ['no-names.csv', () => '7,Ada\n', '--key id', /without a header, pass --columns/],
@@ -229,7 +229,7 @@ test('a CSV export has no formulas or control characters, and reads back exactly
   await orbit(`export safe.csv --data ${data}`)
   const text = readFileSync(join(folder, 'safe.csv'), 'utf8')
   assert.doesNotMatch(text, /(^|,)"?[ \t]*([=+@]|-1)/m)
-  assert.ok(text.includes("k0,'=1+1,escaped") && text.includes('k8,-5,utf8') && text.includes('"a;=1"'))
+  assert.ok(text.includes("k0,'=1+1,escaped") && text.includes('k8,-5,utf8') && text.includes(btoa('a;=1')))
   assert.ok(!text.includes('\x1b'))
   await orbit('import safe.csv --data safe')
   assert.deepEqual(await stored('safe'), Object.fromEntries(records.map(({ key, value }) => [key, value])))

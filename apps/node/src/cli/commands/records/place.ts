@@ -2,22 +2,10 @@
 
 import { bytes as bytesCodec } from '@orbitkv/codecs'
 import type { OrbitKeyspace } from '@orbitkv/store/database'
-import type { ByteRange, KeyspaceView, StoredIndex, StoredKeyspace } from '@orbitkv/store/stored'
+import type { KeyspaceView, StoredKeyspace } from '@orbitkv/store/stored'
 import { bytesFromJson } from '@orbitkv/transfer/basics'
+import type { Scanner } from '@orbitkv/transfer/typed'
 import type { Client } from 'orbitkv/client'
-
-export interface StoredRecord {
-  readonly key: Uint8Array
-  readonly value: Uint8Array
-  readonly revision: number
-}
-
-export interface Scan {
-  readonly range: ByteRange
-  readonly index?: StoredIndex | undefined
-  readonly keysOnly?: boolean
-  readonly limit: number
-}
 
 export type Records = Pick<OrbitKeyspace<Uint8Array, Uint8Array>, 'getEntry' | 'put' | 'delete'>
 
@@ -29,7 +17,7 @@ export interface Place {
   /** Throws `store.not_unique` for a duplicate that a put would not find by itself. */
   checkUnique?(view: KeyspaceView, key: Uint8Array, value: Uint8Array): Promise<void>
   /** It reads one state of each shard. */
-  scan(view: KeyspaceView, scan: Scan): AsyncIterable<StoredRecord>
+  readonly scan: Scanner
   close(): Promise<void>
 }
 
@@ -58,7 +46,7 @@ export function placeOf(client: Client): Place {
         const page: JsonPage = await read('/v1/kv', { ...query, cursor, limit })
         for (const { key, value = '', revision, keyOffset } of page.entries) {
           const [entry, stored] = [key, value].map((json) => bytesFromJson(json) as Uint8Array)
-          yield { key: entry.subarray(keyOffset), value: stored, revision }
+          yield { position: entry, key: entry.subarray(keyOffset), value: stored, revision }
         }
         left -= page.entries.length
         cursor = page.cursor

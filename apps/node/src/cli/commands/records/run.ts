@@ -1,16 +1,17 @@
 /** `orbit keyspaces`, and get, put, del and scan with `--keyspace`. */
 
-import { formatBytes, hasCode, messageOf } from '@orbitkv/base'
+import { formatBytes } from '@orbitkv/base'
 import { prefixEnd } from '@orbitkv/bytes'
 import { type ByteRange, KeyspaceView, type StoredIndex } from '@orbitkv/store/stored'
 import { bytesFromText, type Encoding, jsonFromBytes, textFromBytes } from '@orbitkv/transfer/basics'
+import { KeyReader, type Scanner } from '@orbitkv/transfer/typed'
 import { cliErrors } from '../../../errors.ts'
 import { escapeText, exactText, table, thousands } from '../../../text.ts'
 import type { Arguments } from '../../args/parse.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { openEither, type Purpose } from '../../open-target.ts'
-import { encodingOf, rangeOf } from '../../range-flags.ts'
+import { encodingOf, naming, rangeOf } from '../../range-flags.ts'
 import { type Place, placeOf } from './place.ts'
 
 export async function keyspaces(context: Context): Promise<number> {
@@ -49,7 +50,7 @@ function linesOf(views: readonly KeyspaceView[]): string[] {
 export function getRecord(context: Context): Promise<number> {
   const { args, output, json } = context
   return withKeyspace(context, 'read', async (place, view, form) => {
-    const key = form.from('key', args.operand(0) as string)
+    const key = await form.key(args.operand(0) as string)
     const entry = await place.recordsOf(view, key).getEntry(key)
     if (json) {
       const { value, revision = 0, expiresAt } = entry ?? {}
@@ -69,8 +70,8 @@ export function getRecord(context: Context): Promise<number> {
 export function putRecord(context: Context, input: Uint8Array | undefined): Promise<number> {
   const { args, output, notes, json } = context
   return withKeyspace(context, 'change', async (place, view, form) => {
-    const key = form.from('key', args.operand(0) as string)
-    const value = input === undefined ? form.from('value', args.operand(1) as string) : form.fromInput(input)
+    const key = await form.key(args.operand(0) as string)
+    const value = await (input === undefined ? form.value(args.operand(1) as string) : form.fromInput(input))
     const ttl = args.number('ttl')
     await place.checkUnique?.(view, key, value)
     const options = { keepExpiry: true, ...(ttl !== undefined && { ttl }), ...conditionOf(args) }
@@ -89,7 +90,7 @@ export function deleteRecords(context: Context): Promise<number> {
   if (args.operands.length > 1 && args.number('if-revision') !== undefined)
     throw cliErrors.flag_not_here({ flag: '--if-revision', what: 'several keys' })
   return withKeyspace(context, 'change', async (place, view, form) => {
-    const keys = args.operands.map(({ text }) => form.from('key', text))
+    const keys = await Promise.all(args.operands.map(({ text }) => form.key(text)))
     const deleted: boolean[] = []
     for (const key of keys) deleted.push(await place.recordsOf(view, key).delete(key, conditionOf(args)))
     const count = deleted.filter(Boolean).length
@@ -105,7 +106,7 @@ export function scanRecords(context: Context): Promise<number> {
   const keysOnly = args.on('keys-only')
   return withKeyspace(context, 'read', async (place, view, form) => {
     const index = indexOf(view, args.text('index'))
-    const range = { ...form.range(args, index), reverse: args.on('reverse') }
+    const range = { ...(await form.range(args, index)), reverse: args.on('reverse') }
     const limit = args.number('limit') ?? Number.POSITIVE_INFINITY
     for await (const { key, value, revision } of place.scan(view, { range, index, keysOnly, limit })) {
       const line = json
@@ -145,7 +146,7 @@ function withKeyspace(
     const view = new KeyspaceView(stored)
     if (purpose !== 'read' && view.ownCode !== undefined)
       throw cliErrors.application_writes({ keyspace, code: escapeText(view.ownCode) })
-    return use(place, view, new Form(view, encoding))
+    return use(place, view, new Form(view, place.scan, encoding))
   })
 }
 
@@ -170,30 +171,39 @@ type Part = 'key' | 'value'
 class Form {
   readonly encoding: Encoding
   readonly #view: KeyspaceView
+  readonly #scan: Scanner
+  readonly #keys: KeyReader
 
-  constructor(view: KeyspaceView, encoding: Encoding) {
+  constructor(view: KeyspaceView, scan: Scanner, encoding: Encoding) {
     this.#view = view
+    this.#scan = scan
+    this.#keys = new KeyReader(view, scan)
     this.encoding = encoding
   }
 
-  from(part: Part, text: string): Uint8Array {
-    const what = part.toUpperCase()
-    if (this.encoding !== 'text') return bytesFromText(text, this.encoding, what)
-    return naming(what, () => this.#view[`${part}From`](text))
+  async key(text: string): Promise<Uint8Array> {
+    return this.encoding === 'text'
+      ? naming('KEY', () => this.#keys.key(text))
+      : bytesFromText(text, this.encoding, 'KEY')
+  }
+
+  async value(text: string): Promise<Uint8Array> {
+    if (this.encoding !== 'text') return bytesFromText(text, this.encoding, 'VALUE')
+    return naming('VALUE', async () => this.#view.valueFrom(text))
   }
 
   /** Standard input has what `get` writes to a pipe. */
-  fromInput(input: Uint8Array): Uint8Array {
+  async fromInput(input: Uint8Array): Promise<Uint8Array> {
     if (this.encoding !== 'text') return input
     const text = exactText(input)
     if (text === undefined) throw cliErrors.misfit({ what: 'VALUE', problem: 'it is not text in UTF-8' })
-    return this.#view.valueCodec === 'utf8' ? input : this.from('value', text.trim())
+    return this.#view.valueCodec === 'utf8' ? input : this.value(text.trim())
   }
 
-  range(args: Arguments, index: StoredIndex | undefined): ByteRange {
+  async range(args: Arguments, index: StoredIndex | undefined): Promise<ByteRange> {
     if (this.encoding === 'text') {
       const texts = Object.fromEntries(['prefix', 'gt', 'gte', 'lt', 'lte'].map((name) => [name, args.text(name)]))
-      return naming('the prefix or a bound', () => this.#view.rangeOf(texts, index))
+      return naming('the prefix or a bound', () => new KeyReader(this.#view, this.#scan, index).range(texts))
     }
     const { prefix, limit: _, ...bounds } = rangeOf(args, this.encoding)
     const lt = prefix && prefixEnd(prefix)
@@ -218,13 +228,4 @@ class Form {
 function forTerminal(json: string): string {
   const escaped = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
   return json.replaceAll('\t', ' ').replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (found) => found.replace(/./gs, escaped))
-}
-
-function naming<Result>(what: string, parse: () => Result): Result {
-  try {
-    return parse()
-  } catch (error) {
-    if (!hasCode(error, 'codecs.cannot_encode') && !hasCode(error, 'store.bad_range')) throw error
-    throw cliErrors.misfit({ what, problem: messageOf(error) }, error)
-  }
 }
