@@ -232,7 +232,9 @@ test('the console on a server with users', { skip: noChromium }, async (t) => {
     await open('app:1001')
     assert.equal(await value.inputValue(), 'value 1')
     for (const name of ['Overview', 'Storage', 'Planner']) {
-      await page.getByRole('link', { name }).click()
+      await page.goto(`${url}/#/${name.toLowerCase()}`)
+      await page.getByRole('heading', { name }).waitFor()
+      assert.equal(await page.getByRole('link', { name }).count(), 0)
       await shows('no permission for the command info')
     }
   })

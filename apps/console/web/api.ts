@@ -28,11 +28,16 @@ export function mistake(message: string): ApiError {
 
 /** Reads the text of a field. A failure becomes a mistake that names the field. */
 export function labelled<Result>(label: string, read: () => Result): Result {
-  try {
-    return read()
-  } catch (error) {
+  function fail(error: unknown): never {
+    if (error instanceof ApiError) throw error
     const { message, cause } = error as Error
     throw mistake(cause instanceof SyntaxError ? `${label} is not JSON: ${cause.message}` : `${label}: ${message}`)
+  }
+  try {
+    const result = read()
+    return result instanceof Promise ? (result.catch(fail) as Result) : result
+  } catch (error) {
+    return fail(error)
   }
 }
 

@@ -1,6 +1,7 @@
 /** Unsaved text. It outlives the editor that shows it, so that no link, search or page discards it. */
 
 import { useEffect, useState } from 'preact/hooks'
+import type { Restoring } from './components/expiry.tsx'
 
 export interface Draft {
   readonly text: string
@@ -15,6 +16,8 @@ export interface Draft {
   readonly known: readonly (string | null)[]
   /** Set once the user has refreshed and been shown somebody else's change. */
   readonly isRebased?: boolean
+  /** Set if the text comes from a version that had an expiry. */
+  readonly restoring?: Restoring
   /** The typed key, while it is new. */
   readonly name?: string
 }

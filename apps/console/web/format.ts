@@ -27,6 +27,8 @@ export const bytes = scaled({ B: 1, KiB: 2 ** 10, MiB: 2 ** 20, GiB: 2 ** 30, Ti
 export const seconds = scaled({ µs: 1e-6, ms: 1e-3, s: 1, min: 60, h: 3600, d: 86_400 })
 export const timeOfDay = format((timeMs) => new Date(timeMs).toLocaleTimeString('en-GB'))
 export const dateTime = format((timeMs) => new Date(timeMs).toLocaleString('sv'))
+/** For a time beside the Dates of a record, which are shown in UTC. */
+export const utcTime = format((timeMs) => `${new Date(timeMs).toLocaleString('sv', { timeZone: 'UTC' })} UTC`)
 
 export function sum(values: readonly (number | null | undefined)[]): number {
   return values.reduce<number>((total, value) => total + (value ?? 0), 0)

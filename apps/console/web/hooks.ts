@@ -12,9 +12,11 @@ export interface Query<Data> {
   show(data: Data): void
 }
 
+const retryMs = 2000
+
 /**
  * Loads when a dependency changes, and polls with one request at a time while the tab is visible. A new `version`
- * loads again, and keeps the former result meanwhile.
+ * loads again, and keeps the former result meanwhile. A load that the server could not answer is repeated.
  */
 export function useQuery<Data>(
   load: () => Promise<Data>,
@@ -30,7 +32,7 @@ export function useQuery<Data>(
     let isCurrent = true
     let timer: number | undefined
     const schedule = (): void => {
-      timer = window.setTimeout(() => (document.hidden ? schedule() : void run()), pollMs)
+      timer = window.setTimeout(() => (document.hidden ? schedule() : void run()), pollMs ?? retryMs)
     }
     const run = async (): Promise<void> => {
       const result = await load().then(
@@ -40,7 +42,8 @@ export function useQuery<Data>(
       if (!isCurrent) return
       setState((before) => ({ ...(before.id === id && before), id, ...result }))
       // Stop polling: a missing right or route will not appear, and each refusal adds an entry to ACL LOG.
-      if (pollMs !== undefined && ![401, 403, 404].includes(result.error?.status ?? 0)) schedule()
+      const status = result.error?.status ?? 200
+      if (pollMs === undefined ? status === 0 || status === 503 : ![401, 403, 404].includes(status)) schedule()
     }
     void run()
     addEventListener('signin', reload)

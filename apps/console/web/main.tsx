@@ -4,7 +4,7 @@ import { type ComponentChildren, render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { session } from './api.ts'
 import { Health } from './components/health.tsx'
-import { Badge, Loaded, Problem } from './components/parts.tsx'
+import { Badge, Empty, Loaded, Problem } from './components/parts.tsx'
 import { SignIn } from './components/sign-in.tsx'
 import { guardDrafts } from './drafts.ts'
 import { link, type Params, type Query, useLocation } from './hooks.ts'
@@ -20,6 +20,7 @@ import { Overview } from './pages/overview.tsx'
 import { Planner } from './pages/planner.tsx'
 import { Slow } from './pages/slow.tsx'
 import { Storage } from './pages/storage.tsx'
+import { useLacking } from './rights.tsx'
 import { type Live, useLive } from './status.ts'
 
 const pages: Readonly<Record<string, (params: Params, live: Query<Live>) => ComponentChildren>> = {
@@ -51,8 +52,10 @@ function App() {
   session.onRefused = () => setSigningIn(true)
   // `orbit actors console` has no server behind it.
   const hasOnlyActors = live.error?.code === 'http.no_such_route'
-  const names = hasOnlyActors ? ['Actors'] : Object.keys(pages)
-  const title = names.find((name) => name.toLowerCase() === page) ?? names[0]
+  const lacking = useLacking()
+  const all = hasOnlyActors ? ['Actors'] : Object.keys(pages)
+  const names = all.filter((name) => lacking && !lacking(name))
+  const title = all.find((name) => name.toLowerCase() === page) ?? names[0] ?? all[0]
   useEffect(() => {
     document.title = `${title} · OrbitKV`
   }, [title])
@@ -114,7 +117,13 @@ function App() {
             This node cannot reach the coordinator. Leaders keep serving, but cannot be replaced.
           </p>
         )}
-        {pages[title](params, isUnreachable ? { ...live, error: undefined } : live)}
+        {names.includes(title) ? (
+          pages[title](params, isUnreachable ? { ...live, error: undefined } : live)
+        ) : (
+          <Empty>
+            {lacking ? `This page is closed to you, since you have no permission for ${lacking(title)}.` : 'Loading…'}
+          </Empty>
+        )}
       </main>
       {isSigningIn && <SignIn onClose={() => setSigningIn(false)} />}
     </>

@@ -1,16 +1,16 @@
 /** The editor of one key or record, and the form that creates one. */
 
 import type { ComponentChildren } from 'preact'
-import { useRef, useState } from 'preact/hooks'
+import { useEffect, useRef, useState } from 'preact/hooks'
 import { type ApiError, labelled } from '../api.ts'
 import { fromJson, type JsonBytes, toBase64, toJson } from '../bytes.ts'
 import { type ChangeDraft, type Draft, useDraft } from '../drafts.ts'
 import { type Address, baseOf, contentOf, type Entry, isConflict, isInDoubt, read, write } from '../entries.ts'
-import { bytes, dateTime, integer } from '../format.ts'
+import { bytes, integer, utcTime } from '../format.ts'
 import { useQuery } from '../hooks.ts'
 import { useRights } from '../rights.tsx'
 import type { ValueForm } from '../value-forms.ts'
-import { Expiry, ttlOf } from './expiry.tsx'
+import { Expiry, RestoredExpiry, restoredTtl, ttlOf } from './expiry.tsx'
 import { History } from './history.tsx'
 import { Card, Empty, Facts, Loaded, Problem } from './parts.tsx'
 
@@ -53,6 +53,8 @@ export function Editor({ space, name, keyBytes, collection, aside, onChange }: E
     { command: 'orbit.at', ...on },
   )
   const entry = query.data
+  // A time to live that was typed and never set ends with its field.
+  useEffect(() => void (entry || setTtl('')), [entry])
   const isEditable = maySet === true && readOnly === undefined
   const draftOf = (value: JsonBytes): Draft => ({ ...form.textOf(value), ...baseOf(entry) })
   const shown = draft ?? (entry?.value === undefined ? undefined : draftOf(entry.value))
@@ -65,12 +67,15 @@ export function Editor({ space, name, keyBytes, collection, aside, onChange }: E
     changeDraft(() => shown)
     void act('Saved', async () => {
       const value = labelled('Value', () => form.bytesOf(shown))
-      const revision = await store(address, shown, value, changeDraft, ttl === '' ? undefined : ttlOf(ttl))
+      const lifetime = shown.restoring ? restoredTtl(shown.restoring) : ttl === '' ? undefined : ttlOf(ttl)
+      const revision = await store(address, shown, value, changeDraft, lifetime)
       const saved = { ...entry, key: on.key, type: 'string', value: jsonOf(value), size: value.length, revision }
       query.show(saved)
       setTtl((now) => (now === ttl ? '' : now))
       changeDraft((now) =>
-        now && now.text !== shown.text ? { ...now, ...baseOf(saved), isRebased: false } : undefined,
+        now && now.text !== shown.text
+          ? { ...now, ...baseOf(saved), isRebased: false, restoring: undefined }
+          : undefined,
       )
     }).then(finish)
   }
@@ -91,13 +96,16 @@ export function Editor({ space, name, keyBytes, collection, aside, onChange }: E
     })
   const discard = (): void => {
     changeDraft(() => undefined)
+    setTtl('')
     clear()
   }
-  const load = (value: JsonBytes): void => {
+  const load = (value: JsonBytes, expiresAt: number | undefined): void => {
     const isTyped =
       draft !== undefined && draft.text !== (entry?.value === undefined ? undefined : form.textOf(entry.value).text)
     if (!isTyped || confirm('Replace your unsaved text with this version?')) {
-      changeDraft(() => draftOf(value))
+      // A save keeps the expiry that the key has now.
+      changeDraft(() => ({ ...draftOf(value), restoring: expiresAt && !entry?.expiresAt ? { expiresAt } : undefined }))
+      setTtl('')
       clear()
     }
   }
@@ -122,8 +130,17 @@ export function Editor({ space, name, keyBytes, collection, aside, onChange }: E
             )
           }
         </Loaded>
-        {entry && !keyspace && (
-          <Expiry keyBytes={keyBytes} expiresAt={entry.expiresAt} text={ttl} onInput={setTtl} onChange={query.reload} />
+        {entry && !keyspace && !draft?.restoring && (
+          <Expiry
+            keyBytes={keyBytes}
+            expiresAt={entry.expiresAt}
+            text={ttl}
+            onInput={(text) => {
+              setTtl(text)
+              if (isAboutText(error)) clear()
+            }}
+            onChange={query.reload}
+          />
         )}
         {readOnly && <p class="notice neutral">{readOnly}</p>}
         {maySet === false && !readOnly && <p class="muted">You have no right to change this {noun}.</p>}
@@ -133,9 +150,18 @@ export function Editor({ space, name, keyBytes, collection, aside, onChange }: E
             isReadOnly={!isEditable}
             onInput={(text) => {
               changeDraft((now) => ({ ...(now ?? shown), text }))
-              if (status === 'Saved') clear()
+              if (status === 'Saved' || isAboutText(error)) clear()
             }}
             onSave={save}
+          />
+        )}
+        {draft?.restoring && isEditable && (
+          <RestoredExpiry
+            restoring={draft.restoring}
+            onChange={(restoring) => {
+              changeDraft((now) => now && { ...now, restoring })
+              clear()
+            }}
           />
         )}
         {shown && isEditable && space.note && <p class="muted">{space.note}</p>}
@@ -199,7 +225,7 @@ interface CreatorProps {
   readonly space: Space
   readonly initial: Pick<Draft, 'name' | 'text'>
   readonly keyHint?: string
-  keyOf(name: string): Uint8Array
+  keyOf(name: string): Uint8Array | Promise<Uint8Array>
   onCreated(key: Uint8Array): void
 }
 
@@ -208,13 +234,17 @@ export function Creator({ space: { keyspace, form, note }, initial, keyHint, key
   const blank: Draft = { ...initial, isEscaped: false, ...baseOf(null) }
   const draft = stored ?? blank
   const { name = '' } = draft
-  const { error, status, act } = useAction()
+  const { error, status, act, clear } = useAction()
+  const edit: ChangeDraft = (change) => {
+    changeDraft(change)
+    if (error && !isInDoubt(error)) clear()
+  }
   const keyField = useRef<HTMLInputElement>(null)
   const create = (): void => {
     if (name === '') return
     changeDraft(() => draft)
     void act('', async () => {
-      const key = labelled('Key', () => keyOf(name))
+      const key = await labelled('Key', () => keyOf(name))
       await store(
         { key, keyspace },
         draft,
@@ -241,15 +271,11 @@ export function Creator({ space: { keyspace, form, note }, initial, keyHint, key
           placeholder={keyHint}
           value={name}
           onInput={({ currentTarget: { value } }) =>
-            changeDraft((now) => ({ ...(now ?? blank), name: value, ...baseOf(null) }))
+            edit((now) => ({ ...(now ?? blank), name: value, ...baseOf(null) }))
           }
         />
       </label>
-      <ValueField
-        draft={draft}
-        onInput={(text) => changeDraft((now) => ({ ...(now ?? blank), text }))}
-        onSave={create}
-      />
+      <ValueField draft={draft} onInput={(text) => edit((now) => ({ ...(now ?? blank), text }))} onSave={create} />
       {note && <p class="muted">{note}</p>}
       {isConflict(error) ? (
         <p class="notice warn" role="alert">
@@ -263,7 +289,7 @@ export function Creator({ space: { keyspace, form, note }, initial, keyHint, key
           Create
         </button>
         {stored && (
-          <button type="button" onClick={() => changeDraft(() => undefined)}>
+          <button type="button" onClick={() => edit(() => undefined)}>
             Discard
           </button>
         )}
@@ -273,6 +299,11 @@ export function Creator({ space: { keyspace, form, note }, initial, keyHint, key
       </div>
     </Card>
   )
+}
+
+/** Whether other text may cure an error. */
+function isAboutText(error: ApiError | undefined): boolean {
+  return error !== undefined && !isConflict(error) && !isInDoubt(error)
 }
 
 const labels = {
@@ -307,7 +338,7 @@ function useAction() {
 
 function factsOf({ type, size, revision, expiresAt }: Entry, isPlain: boolean): Record<string, string> {
   const facts = { Size: bytes(size), Revision: integer(revision) }
-  return isPlain ? { Type: type, ...facts } : { ...facts, Expires: expiresAt ? dateTime(expiresAt) : 'never' }
+  return isPlain ? { Type: type, ...facts } : { ...facts, Expires: expiresAt ? utcTime(expiresAt) : 'never' }
 }
 
 /** Bytes as the server would send them. */

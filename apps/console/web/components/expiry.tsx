@@ -3,7 +3,7 @@
 import { useState } from 'preact/hooks'
 import { type ApiError, api, mistake } from '../api.ts'
 import { toJson } from '../bytes.ts'
-import { dateTime } from '../format.ts'
+import { utcTime } from '../format.ts'
 import { useRights } from '../rights.tsx'
 import { Problem } from './parts.tsx'
 
@@ -43,8 +43,8 @@ export function Expiry({ keyBytes, expiresAt, text, onInput, onChange }: Props) 
   }
   return (
     <>
-      <form class="row expiry" onSubmit={submit}>
-        <span>{expiresAt ? `Expires ${dateTime(expiresAt)}` : 'Never expires'}</span>
+      <form class="row expiry" onSubmit={submit} onInput={() => setError(undefined)}>
+        <span>{expiresAt ? `Expires ${utcTime(expiresAt)}` : 'Never expires'}</span>
         {maySet && (
           <>
             <input
@@ -64,5 +64,48 @@ export function Expiry({ keyBytes, expiresAt, text, onInput, onChange }: Props) 
       </form>
       <Problem error={error} labels={{ 'body.ttl': 'Time to live, in milliseconds,' }} />
     </>
+  )
+}
+
+/** What becomes of the expiry of a version that is being restored. */
+export interface Restoring {
+  readonly expiresAt: number
+  readonly choice?: 'same' | 'never' | 'new'
+  readonly text?: string
+}
+
+/** Throws if the user has not chosen. */
+export function restoredTtl({ expiresAt, choice, text = '' }: Restoring): number | undefined {
+  if (choice === 'never') return undefined
+  if (choice === 'new') return ttlOf(text)
+  if (choice === 'same' && expiresAt > Date.now()) return expiresAt - Date.now()
+  throw mistake('This version had an expiry. Choose when the restored one expires.')
+}
+
+export function RestoredExpiry({ restoring, onChange }: { restoring: Restoring; onChange(changed: Restoring): void }) {
+  const { expiresAt, choice = '', text } = restoring
+  return (
+    <div class="row wrap controls">
+      <label>
+        This version had an expiry, at {utcTime(expiresAt)}
+        <select
+          value={choice}
+          onChange={({ currentTarget: { value } }) => onChange({ ...restoring, choice: value as never })}
+        >
+          <option value="">Choose…</option>
+          {expiresAt > Date.now() && <option value="same">Expire at that time</option>}
+          <option value="new">Expire after…</option>
+          <option value="never">Never expire</option>
+        </select>
+      </label>
+      {choice === 'new' && (
+        <input
+          aria-label="New time to live"
+          placeholder="30s, 15m, 2h or 7d"
+          value={text}
+          onInput={({ currentTarget: { value } }) => onChange({ ...restoring, text: value })}
+        />
+      )}
+    </div>
   )
 }

@@ -1,6 +1,7 @@
 /** The small components that pages are made of. */
 
-import type { ComponentChildren } from 'preact'
+import type { ComponentChildren, InputHTMLAttributes } from 'preact'
+import { useLayoutEffect, useRef } from 'preact/hooks'
 import type { ApiError } from '../api.ts'
 import type { Pages, Query } from '../hooks.ts'
 
@@ -264,14 +265,25 @@ export function Filter({
   href: (value: string) => string
 }) {
   return (
-    <input
-      type="search"
-      aria-label={label}
-      placeholder={hint}
-      spellcheck={false}
-      value={value}
-      onInput={(event) => location.replace(href(event.currentTarget.value))}
-    />
+    <AddressInput type="search" aria-label={label} placeholder={hint} spellcheck={false} text={value} href={href} />
+  )
+}
+
+/**
+ * A field whose text lives in the address. A render between a keystroke and its `hashchange` still has the former text, so the
+ * field is written only when the address has changed to another text than its own.
+ */
+export function AddressInput({
+  text,
+  href,
+  ...rest
+}: InputHTMLAttributes & { text: string; href(text: string): string }) {
+  const input = useRef<HTMLInputElement>(null)
+  useLayoutEffect(() => {
+    if (input.current!.value !== text) input.current!.value = text
+  }, [text])
+  return (
+    <input {...(rest as object)} ref={input} onInput={(event) => location.replace(href(event.currentTarget.value))} />
   )
 }
 

@@ -9,7 +9,8 @@ import { Creator, Editor, type Space } from '../components/editor.tsx'
 import { Badge, Bar, Card, Empty, Facts, Loaded, Problem, Stats, Table } from '../components/parts.tsx'
 import { bytes, integer, sum } from '../format.ts'
 import { link, type Params } from '../hooks.ts'
-import { recordsIn, useKeyspaces } from '../keyspaces.ts'
+import { creatingIn, readerOf, recordsIn, useKeyspaces } from '../keyspaces.ts'
+import { Allowed } from '../rights.tsx'
 import { formOf } from '../value-forms.ts'
 import { keyHintOf, Records } from './records.tsx'
 
@@ -36,6 +37,8 @@ function KeyspaceList({ views }: { views: readonly KeyspaceView[] }) {
         There are no keyspaces that you may read. A program creates one with <code>db.keyspace(name)</code>.
       </Empty>
     )
+  // The user of a partition is told no sizes.
+  const isCounted = views.every(({ stored }) => stored.records !== undefined)
   const rows = views.map((view) => {
     const { name, records, bytes: size, keyCodec, indexes } = view.stored
     return [
@@ -52,8 +55,8 @@ function KeyspaceList({ views }: { views: readonly KeyspaceView[] }) {
       <Stats
         items={{
           Keyspaces: integer(views.length),
-          'Records in keyspaces': integer(recordsIn(views)),
-          'Estimated size': bytes(sum(views.map(({ stored }) => stored.bytes))),
+          'Records in keyspaces': integer(isCounted ? recordsIn(views) : undefined),
+          'Estimated size': bytes(isCounted ? sum(views.map(({ stored }) => stored.bytes)) : undefined),
         }}
       />
       <Card title="Keyspaces">
@@ -130,13 +133,15 @@ function Record({ view, params, onChange }: { view: KeyspaceView; params: Params
       if (space.readOnly) return <p class="notice neutral">{space.readOnly}</p>
       const initial = { text: view.holdsJson ? '{}' : '' }
       return (
-        <Creator
-          space={space}
-          initial={initial}
-          keyHint={keyHintOf(view)}
-          keyOf={(text) => view.keyFrom(text)}
-          onCreated={open}
-        />
+        <Allowed to={creatingIn(view)} refusal="You have no right to create a record here.">
+          <Creator
+            space={space}
+            initial={initial}
+            keyHint={keyHintOf(view)}
+            keyOf={(text) => readerOf(view).key(text)}
+            onCreated={open}
+          />
+        </Allowed>
       )
     }
     try {

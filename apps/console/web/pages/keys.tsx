@@ -29,6 +29,7 @@ export function Keys({ params: { prefix = '', key, create } }: { params: Params 
       note: entry.type === 'string' ? bytes(entry.size) : entry.type,
     }
   })
+  const toCreate = [{ command: 'set', key: toJson(unescapeBytes(prefix)), write: true }]
   const open = (created: Uint8Array): void => {
     location.hash = link('keys', { prefix, key: escapeBytes(created) })
     page.reload()
@@ -47,7 +48,7 @@ export function Keys({ params: { prefix = '', key, create } }: { params: Params 
               Open
             </a>
           )}
-          <Allowed to={[{ command: 'set', key: toJson(unescapeBytes(prefix)), write: true }]}>
+          <Allowed to={toCreate}>
             <a class="button" href={link('keys', { prefix, create: 'true' })}>
               New key
             </a>
@@ -71,7 +72,9 @@ export function Keys({ params: { prefix = '', key, create } }: { params: Params 
       </section>
       <div class="stack">
         {create !== undefined && (
-          <Creator space={space} initial={{ name: prefix, text: '' }} keyOf={unescapeBytes} onCreated={open} />
+          <Allowed to={toCreate} refusal="You have no right to create a key with this prefix.">
+            <Creator space={space} initial={{ name: prefix, text: '' }} keyOf={unescapeBytes} onCreated={open} />
+          </Allowed>
         )}
         {key !== undefined && (
           <Editor

@@ -3,7 +3,7 @@
 import { useRef } from 'preact/hooks'
 import { api, mistake } from '../api.ts'
 import { palette } from '../components/chart.tsx'
-import { Bar, Card, Problem, Stats, Table } from '../components/parts.tsx'
+import { AddressInput, Bar, Card, Problem, Stats, Table } from '../components/parts.tsx'
 import { integer, percent } from '../format.ts'
 import { type Params, useQuery } from '../hooks.ts'
 
@@ -47,14 +47,13 @@ export function Planner({ params }: { params: Params }) {
     <>
       <section class="card fields" aria-label="Workload">
         {Object.entries(fields).map(([id, [label]]) => (
-          <label key={id}>
+          <label key={id} htmlFor={id}>
             {label}
-            <input
-              value={inputs[id]}
+            <AddressInput
+              id={id}
+              text={inputs[id]}
               aria-invalid={query.error?.message.includes(`${id} `)}
-              onInput={(event) =>
-                location.replace(`#/planner?${new URLSearchParams({ ...inputs, [id]: event.currentTarget.value })}`)
-              }
+              href={(text) => `#/planner?${new URLSearchParams({ ...inputs, [id]: text })}`}
             />
           </label>
         ))}

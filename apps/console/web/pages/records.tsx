@@ -1,13 +1,12 @@
 /** The records of a keyspace as a table, by key or by an index. The address holds the order, the range and the page. */
 
 import { jsonToken, type KeyspaceView, type StoredIndex } from '@orbitkv/store/stored'
-import { useState } from 'preact/hooks'
+import { useEffect, useState } from 'preact/hooks'
 import { type ApiError, labelled } from '../api.ts'
-import { fromJson, visibleLine } from '../bytes.ts'
+import { toJson, visibleLine } from '../bytes.ts'
 import { Empty, Filter, Loaded, Problem, Table } from '../components/parts.tsx'
-import { dateTime } from '../format.ts'
 import { link, type Params, useQuery } from '../hooks.ts'
-import { loadRecords, type RecordPage } from '../keyspaces.ts'
+import { creatingIn, loadRecords, partitionsOf, type RecordPage, readerOf } from '../keyspaces.ts'
 import { Allowed } from '../rights.tsx'
 import { formOf } from '../value-forms.ts'
 
@@ -29,6 +28,7 @@ export function Records({ view, params, edits }: { view: KeyspaceView; params: P
   // Only after a tuple's prefix can a bound follow.
   const hasPrefix = isTuple || (view.key?.prefixEnd !== undefined && from === '')
   const hasFrom = isTuple || prefix === ''
+  const partitions = partitionsOf(view)
   const hint = index ? indexHintOf(view, index) : keyHintOf(view)
   const turn = (name: string, to: string | undefined) => (
     <button type="button" aria-disabled={!to} onClick={() => to && location.assign(href({ cursor: to }))}>
@@ -79,6 +79,16 @@ export function Records({ view, params, edits }: { view: KeyspaceView; params: P
         </button>
         <Opener view={view} params={params} />
       </div>
+      {partitions.length > 0 && (
+        <p class="row wrap muted">
+          You may read only:
+          {partitions.map((one) => (
+            <a key={one} href={href({ prefix: one, from: '' })}>
+              {JSON.parse(one)}
+            </a>
+          ))}
+        </p>
+      )}
       {obstacle && <Empty>This index cannot be read: {obstacle}.</Empty>}
       {!obstacle && (
         <Loaded query={query}>
@@ -105,11 +115,12 @@ function emptyText({ prefix, from, cursor }: Params, isTuple: boolean, isLocalIn
 /** Opens a record by its key, even a deleted one, or the form for a new one. */
 function Opener({ view, params }: { view: KeyspaceView; params: Params }) {
   const [error, setError] = useState<ApiError | undefined>(undefined)
-  const open = (event: SubmitEvent): void => {
+  useEffect(() => setError(undefined), [params.key, params.create])
+  const open = async (event: SubmitEvent): Promise<void> => {
     event.preventDefault()
     const text = new FormData(event.currentTarget as HTMLFormElement).get('key') as string
     try {
-      const key = view.keyJson(labelled('Key to open', () => view.keyFrom(text)))
+      const key = view.keyJson(await labelled('Key to open', () => readerOf(view).key(text)))
       location.assign(link('data', { ...params, key, create: undefined }))
       setError(undefined)
     } catch (failure) {
@@ -118,11 +129,11 @@ function Opener({ view, params }: { view: KeyspaceView; params: Params }) {
   }
   return (
     <>
-      <form class="row end" onSubmit={open}>
+      <form class="row end" onSubmit={open} onInput={() => setError(undefined)}>
         <input name="key" aria-label="Key to open" placeholder="Key to open" size={9} required spellcheck={false} />
         <button type="submit">Open</button>
         {view.ownCode === undefined && (
-          <Allowed to={[{ command: 'set', keyspace: view.named, key: '', write: true }]}>
+          <Allowed to={creatingIn(view)}>
             <a class="button" href={link('data', { ...params, key: undefined, create: 'true' })}>
               New record
             </a>
@@ -146,12 +157,11 @@ function RecordTable({
   params: Params
 }) {
   const form = formOf(view)
-  const objects = page.entries.map(({ value }) =>
-    view.holdsJson ? objectOf(view.valueJson(fromJson(value))) : undefined,
-  )
+  const objects = page.entries.map(({ value }) => (view.holdsJson ? objectOf(view.valueJson(value)) : undefined))
   const leading = index?.fields?.map((path) => path.split('.')[0]) ?? []
   const found = objects.flatMap((object) => [...(object?.keys() ?? [])])
-  const names = [...new Set([...leading, ...found])].slice(0, columnsMax)
+  const names = [...new Set([...leading, ...found])]
+  const hidden = names.splice(columnsMax)
   const hasValues = objects.includes(undefined)
   const rows = page.entries.map(({ key, value }, at) => {
     const json = view.keyJson(key)
@@ -161,15 +171,22 @@ function RecordTable({
         <Cell text={view.keyText(key) || '""'} />
       </a>,
       ...names.map((name) => object?.has(name) && <Cell key={name} text={textOf(object.get(name)!)} />),
-      ...(hasValues ? [!object && <Cell key="value" text={form.summaryOf(value)} />] : []),
+      ...(hasValues ? [!object && <Cell key="value" text={form.summaryOf(toJson(value))} />] : []),
     ]
   })
   return (
-    <Table
-      label="Records"
-      head={['Key', ...names.map((name) => name || '""'), ...(hasValues ? ['Value'] : [])]}
-      rows={rows}
-    />
+    <>
+      <Table
+        label="Records"
+        head={['Key', ...names.map((name) => name || '""'), ...(hasValues ? ['Value'] : [])]}
+        rows={rows}
+      />
+      {hidden.length > 0 && (
+        <p class="muted">
+          Open a record to see the fields that this table hides: {visibleLine(hidden.join(', ').slice(0, cellCharsMax))}
+        </p>
+      )}
+    </>
   )
 }
 
@@ -205,8 +222,7 @@ function textOf(json: string): string {
   if (json[0] === '"') return JSON.parse(json)
   const [[tag, inner] = ['', ''], other] = json.startsWith('{"$') ? membersOf(json) : []
   if (other !== undefined) return json
-  if (tag === '$date') return dateTime(Date.parse(JSON.parse(inner)))
-  return ['$bigint', '$number', '$set', '$map'].includes(tag) ? textOf(inner) : json
+  return ['$date', '$bigint', '$number', '$set', '$map'].includes(tag) ? textOf(inner) : json
 }
 
 export function keyHintOf({ named: { keyCodec } }: KeyspaceView): string {

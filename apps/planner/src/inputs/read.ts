@@ -86,7 +86,10 @@ class Reading {
   readonly #unreadable = new Set<string>()
 
   source({ origin: whole, table, origins = {} }: Source, kinds: readonly NodeKind[]): void {
-    const entries = [...entriesOf(table, '')]
+    // A server's configuration calls this backend lsm_tree.
+    const entries = [...entriesOf(table, '')].map(
+      ([path, value]) => [path, path === 'storage.backend' && value === 'lsm_tree' ? 'lsm' : value] as const,
+    )
     this.#dropComplement(new Set(entries.map(([path]) => path)))
     for (const [path, name] of entries) {
       if (path === 'node.kind') this.#replaceChoice(path, name, kinds)

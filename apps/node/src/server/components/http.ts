@@ -17,6 +17,7 @@ import { historyRoutes } from '../console/history-routes.ts'
 import { planRoute } from '../console/plan-route.ts'
 import { redisRoutes } from '../console/redis-routes.ts'
 import { requestRoutes } from '../console/request-routes.ts'
+import { scopeRoutes } from '../console/scope-routes.ts'
 import { statusRoutes } from '../console/status-routes.ts'
 import { httpExtensions } from '../http-extensions.ts'
 import { HttpMetrics } from '../http-metrics.ts'
@@ -58,7 +59,7 @@ export function start(worker: WorkerContext): Component {
   if (config.get('etcd.port') >= 0) api.add(etcdRoute(worker))
   api.add(...redisRoutes(worker), ...clientRoutes(worker), ...historyRoutes(worker, info.metrics))
   api.add(...statusRoutes(worker, info), backupRoute(worker), debugRoute(worker), planRoute, ...fileRoutes())
-  api.add(diskRoute(worker), backupListRoute(worker))
+  api.add(diskRoute(worker), ...scopeRoutes(worker), backupListRoute(worker))
   return {
     async listen(first) {
       const isShared = worker.workerCount > 1 && supportsSharedPorts
