@@ -19,7 +19,8 @@ const bundling = {
   minify: true,
   write: false,
   platform: 'browser',
-  conditions: ['orbit-source'],
+  // esbuild sets `module` unless it is given conditions.
+  conditions: ['orbit-source', 'module'],
 } satisfies BuildOptions
 
 /** Fails if anything imports Node. */

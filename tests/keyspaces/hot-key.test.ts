@@ -5,20 +5,17 @@ import { type TestContext, test } from 'node:test'
 import { openShards, serve } from '@orbitkv/http/suite'
 import { realClock } from '@orbitkv/runtime'
 import { connect, utf8 } from 'orbitkv/client'
-
-type Send = (request: { method: string }, ...rest: unknown[]) => Promise<unknown>
+import { mockSend } from './places.ts'
 
 /** Connects a client whose requests with a body wait until `release`. */
 async function start(t: TestContext) {
   const server = await serve(t, await openShards(t, 1))
   const db = await connect(server.url, { timeout: 60_000 })
-  const api = db.api as unknown as { send: Send }
-  const send = api.send.bind(api)
   const { promise, resolve: release } = Promise.withResolvers<void>()
   const held: unknown[] = []
-  t.mock.method(api, 'send', async (...call: Parameters<Send>) => {
-    if (call[0].method === 'POST' && held.push(call[0])) await promise
-    return send(...call)
+  mockSend(t, db, async (request, send) => {
+    if (request.method === 'POST' && held.push(request)) await promise
+    return send(request)
   })
   t.after(() => db.close())
   return { db, held, release }

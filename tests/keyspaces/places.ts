@@ -40,18 +40,40 @@ export async function openDatabases(t: TestContext, name: (typeof placeNames)[nu
   return { db: first, other: second, url }
 }
 
+type Request = { readonly method: string; readonly url: string; readonly body: Uint8Array }
+
+/** Lets `around` send each request of a client. With `isLate`, its `send` works after the call has ended. Returns the function that ends that. */
+export function mockSend(
+  t: TestContext,
+  client: object,
+  around: (request: Request, send: (request: Request, isLate?: boolean) => Promise<unknown>) => Promise<unknown>,
+): () => void {
+  type Settle = (value: unknown) => void
+  const { api } = client as {
+    api: { send(request: Request, attempt: object, options: object, ...settle: Settle[]): void }
+  }
+  const original = api.send.bind(api)
+  const { mock } = t.mock.method(
+    api,
+    'send',
+    (...[given, attempt, options, ...settle]: Parameters<typeof original>) => {
+      const send = (request: Request, isLate = false) =>
+        new Promise((...own) => original(request, isLate ? { ...attempt, isOver: false } : attempt, options, ...own))
+      around(given, send).then(settle[0], settle[1])
+    },
+  )
+  return () => mock.restore()
+}
+
 /** Passes each request with a body that a client makes to `around`. Returns the function that ends that. */
 export function interceptRequests(
   t: TestContext,
   client: object,
   around: (send: () => Promise<unknown>) => Promise<unknown>,
 ): () => void {
-  const { api } = client as { api: { send(request: { method: string }, ...rest: unknown[]): Promise<unknown> } }
-  const send = api.send.bind(api)
-  const { mock } = t.mock.method(api, 'send', (...call: Parameters<typeof send>) =>
-    call[0].method === 'POST' ? around(() => send(...call)) : send(...call),
+  return mockSend(t, client, (request, send) =>
+    request.method === 'POST' ? around(() => send(request)) : send(request),
   )
-  return () => mock.restore()
 }
 
 /** Lets `change` wait before each packed scan of a client, or return another cursor for it. */
@@ -60,13 +82,11 @@ export function interceptScans(
   client: object,
   change: (cursor: string | undefined) => Promise<string | undefined>,
 ): void {
-  const { api } = client as { api: { send(request: { url: string; body: Uint8Array }, ...rest: unknown[]): unknown } }
-  const send = api.send.bind(api)
-  t.mock.method(api, 'send', async (...[request, ...rest]: Parameters<typeof send>) => {
-    if (!request.url.startsWith(packedScanPath)) return send(request, ...rest)
+  mockSend(t, client, async (request, send) => {
+    if (!request.url.startsWith(packedScanPath)) return send(request)
     const body = new ByteWriter()
     for (const { scan, ...operation } of readOperations(request.body))
       writeOperation(body, operation.index, { ...operation, scan: { ...scan!, cursor: await change(scan!.cursor) } })
-    return send({ ...request, body: body.written() }, ...rest)
+    return send({ ...request, body: body.written() })
   })
 }

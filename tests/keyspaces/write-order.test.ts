@@ -5,7 +5,7 @@ import { type TestContext, test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { collect, openShards, serve } from '@orbitkv/http/suite'
 import { realClock } from '@orbitkv/runtime'
-import { portableClock } from '@orbitkv/runtime/portable'
+import { portableClock, SharedTimers } from '@orbitkv/runtime/portable'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import {
   asDatabase,
@@ -17,7 +17,7 @@ import {
   u64,
   utf8,
 } from 'orbitkv/client'
-import { interceptRequests } from './places.ts'
+import { interceptRequests, mockSend } from './places.ts'
 
 async function start(t: TestContext, options: ConnectOptions = {}) {
   const server = await serve(t, await openShards(t, 3))
@@ -186,6 +186,7 @@ function simulateTime(t: TestContext): { clock: SimulatedClock; pass: (ms: numbe
   const clock = new SimulatedClock()
   t.mock.method(portableClock, 'monotonic', () => clock.monotonic())
   t.mock.method(portableClock, 'after', (ms: number, run: () => void) => clock.after(Math.max(ms, 0), run))
+  t.mock.method(SharedTimers.prototype, 'after', (ms: number, run: () => void) => clock.after(ms, run))
   const pass = async (ms: number): Promise<void> => {
     for (let left = ms; left > 0; left -= 50) {
       await passTurns()
@@ -317,13 +318,13 @@ test('a late copy of a request runs none of the writes that the shard has left t
   const { db } = await start(t)
   const counts = db.keyspace('counts', { key: utf8, value: structured<bigint>() })
   await counts.put('a', 10n ** 5000n)
-  const api = db.api as unknown as {
-    send(request: { url: string }, attempt: object, options: object): Promise<unknown>
-  }
-  const { mock } = t.mock.method(api, 'send')
+  let sendCopy: (() => Promise<unknown>) | undefined
+  mockSend(t, db, (request, send) => {
+    if (request.url.includes('/write')) sendCopy ??= () => send(request, true)
+    return send(request)
+  })
   await Promise.all([counts.increment('a'), counts.put('a', 7n)])
-  const [request, attempt, options] = mock.calls.find((call) => call.arguments[0].url.includes('/write'))!.arguments
-  await api.send(request, { ...attempt, isOver: false }, options)
+  await sendCopy!()
   assert.equal(await counts.get('a'), 7n)
 })
 

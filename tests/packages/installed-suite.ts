@@ -88,7 +88,7 @@ export function installedSuite(specifier: (folder: string) => Promise<string>, {
   test('no package has an install script, and only those that would need one are copied into ours', () => {
     const inside = readdirSync(join(folder, 'node_modules/orbitkv/dist/node_modules'))
     assert.deepEqual(inside, ['@grpc', '@orbitkv', 'etcd3', 'orbitkv', 'protobufjs'])
-    assert.ok(existsSync(join(folder, 'node_modules/ws/package.json')))
+    assert.ok(existsSync(join(folder, 'node_modules/hono/package.json')))
     const { packages } = readJson(join(folder, 'package-lock.json'))
     assert.deepEqual(
       Object.keys(packages).filter((path) => packages[path].hasInstallScript),
@@ -190,10 +190,10 @@ export function installedSuite(specifier: (folder: string) => Promise<string>, {
     assert.equal(await evaluate(program), '1\ntrue\n')
   })
 
-  test('the client bundles for Node, and loses its WebSocket only to a copy of ws in an ES module', async () => {
+  test('the client bundles for Node, as an ES module and as CommonJS', async () => {
     const stdin = { contents: "export { connect } from 'orbitkv/client'", resolveDir: folder }
-    const bundles = { 'whole.mjs': [], 'without-ws.mjs': ['ws'], 'whole.cjs': [] }
-    for (const [name, external] of Object.entries(bundles)) {
+    const bundles = ['whole.mjs', 'whole.cjs']
+    for (const name of bundles) {
       const format = name.endsWith('.mjs') ? 'esm' : 'cjs'
       await build({
         stdin,
@@ -201,18 +201,17 @@ export function installedSuite(specifier: (folder: string) => Promise<string>, {
         bundle: true,
         platform: 'node',
         format,
-        external,
         logLevel: 'error',
       })
     }
     const program = `const store = await (await import('orbitkv')).open('./bundled', { share: true })
       process.emitWarning = (_, { code }) => console.log(code)
-      for (const name of ${JSON.stringify(Object.keys(bundles))}) {
+      for (const name of ${JSON.stringify(bundles)}) {
         const client = await (await import('./' + name)).connect('./bundled')
         await client.put('by', name); console.log(String(Buffer.from(store.get('by')))); await client.close()
       }
       await store.close()`
-    assert.equal(await evaluate(program), 'ORBIT_NO_WEBSOCKET\nwhole.mjs\nwithout-ws.mjs\nwhole.cjs\n')
+    assert.equal(await evaluate(program), 'whole.mjs\nwhole.cjs\n')
   })
 
   test('the command has two names and finds its assets', async () => {

@@ -8,7 +8,12 @@ import { portableClock as clock } from '@orbitkv/runtime/portable'
 
 /** The members of the client's `Channel` and `Link` that the watch uses. */
 interface Channel {
-  request(request: object, attempt: object): Promise<{ readonly body: Uint8Array }>
+  send(
+    request: object,
+    attempt: object,
+    resolve: (response: { readonly body: Uint8Array }) => void,
+    reject: (error: unknown) => void,
+  ): void
 }
 
 interface Link {
@@ -76,13 +81,14 @@ export class CookieWatch {
   }
 
   /** A refusal is an answer too, as when middleware sends a visitor to the login. An outage is none. */
-  async #ask(channel: Channel): Promise<string | undefined> {
+  #ask(channel: Channel): Promise<string | undefined> {
     const attempt = { deadlineMs: clock.monotonic() + intervalMs, isInDoubt: false, isOver: false }
-    try {
-      return String((await channel.request(request, attempt)).body)
-    } catch (error) {
-      const { status = Object(error).details?.status } = Object(error)
-      return status < 500 && status !== 429 ? `refused with ${status}` : undefined
-    }
+    return new Promise((resolve) => {
+      const onError = (error: unknown): void => {
+        const { status = Object(error).details?.status } = Object(error)
+        resolve(status < 500 && status !== 429 ? `refused with ${status}` : undefined)
+      }
+      channel.send(request, attempt, ({ body }) => resolve(String(body)), onError)
+    })
   }
 }

@@ -2,7 +2,7 @@
 
 import { copyBytes } from '@orbitkv/bytes'
 import type { Keyspace } from '@orbitkv/engine'
-import { directoryEntries, type KeyspaceDescription, type ShardOwner, storeErrors } from '@orbitkv/store'
+import { directoryEntries, type KeyspaceDescription, keyspacesOf, type ShardOwner, storeErrors } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
 import { dataKeyspace, type NamedKeyspace } from './messages.ts'
 
@@ -10,14 +10,19 @@ const keyspacesMax = 1024
 /** A keyspace that never holds a record. A name resolves to it until the first write under that name. */
 export const emptyKeyspace: Keyspace = 2 ** 32 - 1
 
+/** `find` lists the indexes too, and throws if a damaged directory may hide the keyspace. */
+function recordOf(owner: ShardOwner, { name }: NamedKeyspace): { id: Keyspace; keyCodec: string } | undefined {
+  return keyspacesOf(owner).named(name)?.record ?? owner.keyspaces.find(name)
+}
+
 /** Returns the keyspace's number without checking its key codec. */
 export function keyspaceNumber(owner: ShardOwner, named: NamedKeyspace | undefined): Keyspace {
-  return named === undefined ? dataKeyspace : (owner.keyspaces.find(named.name)?.id ?? emptyKeyspace)
+  return named === undefined ? dataKeyspace : (recordOf(owner, named)?.id ?? emptyKeyspace)
 }
 
 export function keyspaceToRead(owner: ShardOwner, named: NamedKeyspace | undefined): Keyspace {
   if (named === undefined) return dataKeyspace
-  const found = owner.keyspaces.find(named.name)
+  const found = recordOf(owner, named)
   if (found === undefined || found.keyCodec === named.keyCodec) return found?.id ?? emptyKeyspace
   throw storeErrors.keyspace_codec({ keyspace: named.name, found: found.keyCodec, asked: named.keyCodec })
 }

@@ -14,14 +14,19 @@ const closingBrace = 0x7d
 
 /** Throws `store.bad_range` if two bounds set the same end. */
 export function toKeyRange(bounds: Bounds): KeyRange {
+  const { key, prefix, gt, lte = key } = bounds
+  // The usual range has only `gte` and `lt`.
+  if ((key ?? prefix ?? gt ?? lte) !== undefined) checkBounds(bounds)
+  const gte = key ?? prefix ?? bounds.gte ?? (gt === undefined ? new Uint8Array(0) : keyAfter(gt))
+  const lt = bounds.lt ?? (lte && keyAfter(lte)) ?? (prefix && prefixEnd(prefix))
+  return lt === undefined ? { gte } : { gte, lt }
+}
+
+function checkBounds(bounds: Bounds): void {
   for (const ends of [['gt', 'gte'] as const, ['lt', 'lte'] as const]) {
     const [one, other] = (['key', 'prefix', ...ends] as const).filter((name) => bounds[name] !== undefined)
     if (other !== undefined) throw storeErrors.bad_range({ problem: `${one} and ${other} cannot both be given` })
   }
-  const { key, prefix, gt, lte = key } = bounds
-  const gte = key ?? prefix ?? bounds.gte ?? (gt === undefined ? new Uint8Array(0) : keyAfter(gt))
-  const lt = bounds.lt ?? (lte && keyAfter(lte)) ?? (prefix && prefixEnd(prefix))
-  return lt === undefined ? { gte } : { gte, lt }
 }
 
 /** Returns the rest of a range after a page that ended with `key`. No key can widen the range. */

@@ -14,6 +14,8 @@ import { ownsKey } from './ranges.ts'
 /** By record tag; see docs/formats/redis-collections-v2.md. */
 const typeNames = ['string', 'hash', 'list', 'set', 'zset', 'stream']
 const slabBytesMax = 64 * KiB
+/** Small replies share a slab of this size. A message to another thread copies all of it. */
+const sharedSlabBytes = 4 * KiB
 /** A scan may find far fewer entries than its limit, so it makes room for only so many at a time. */
 const scannedValuesMax = 32
 export const noBytes: Uint8Array = new Uint8Array(0)
@@ -45,26 +47,33 @@ export function entryOf(
 
 /** Copies the values of one reply into a few buffers. A buffer for each would cost more than the rest of a read. */
 export class ValueSlab {
+  static readonly #shared = new ValueSlab(0)
   readonly #valueCount: number
   #valuesLeft: number
-  #bytes = noBytes
-  #used = 0
+  #buffer: ArrayBuffer | undefined
+  #bytesLeft = 0
 
   constructor(valueCount: number) {
     this.#valuesLeft = this.#valueCount = valueCount
   }
 
   copy({ bytes, valueStart, valueBytes }: RecordView): Uint8Array {
-    if (this.#used + valueBytes > this.#bytes.length) {
-      this.#bytes = new Uint8Array(Math.max(valueBytes, Math.min(valueBytes * this.#valuesLeft, slabBytesMax)))
-      this.#used = 0
-    }
-    const start = this.#used
-    copyBytes(this.#bytes, start, bytes, valueStart, valueStart + valueBytes)
-    this.#used += valueBytes
+    const expectedBytes = Math.max(valueBytes, Math.min(valueBytes * this.#valuesLeft, slabBytesMax))
+    const isSmall = valueBytes > this.#bytesLeft && expectedBytes <= sharedSlabBytes / 2
+    const copy = isSmall ? ValueSlab.#shared.#take(valueBytes, sharedSlabBytes) : this.#take(valueBytes, expectedBytes)
+    copyBytes(copy, 0, bytes, valueStart, valueStart + valueBytes)
     // A scan has only an estimate, and goes on in buffers of that size.
     if (--this.#valuesLeft === 0) this.#valuesLeft = this.#valueCount
-    return this.#bytes.subarray(start, this.#used)
+    return copy
+  }
+
+  #take(bytes: number, nextBufferBytes: number): Uint8Array {
+    if (bytes > this.#bytesLeft) {
+      this.#buffer = new ArrayBuffer(nextBufferBytes)
+      this.#bytesLeft = nextBufferBytes
+    }
+    this.#bytesLeft -= bytes
+    return new Uint8Array(this.#buffer!, this.#bytesLeft, bytes)
   }
 }
 

@@ -35,8 +35,8 @@ export function keysOf(request: KvRequest): readonly Keyed[] {
 export function noteLoad(load: Shard['load'], request: KvRequest): void {
   for (const { key, keyspace } of keysOf(request))
     load.noteKey(key, 0, (keyspace?.keyCodec === partitionedCodec && partitionBytesOf(key)) || key.length)
-  const scans = request.kind === 'scans' ? request.scans : request.kind === 'scan' ? [request.scan] : []
-  for (const { range, keyspace } of scans)
+  if (request.kind !== 'scans' && request.kind !== 'scan') return
+  for (const { range, keyspace } of request.kind === 'scans' ? request.scans : [request.scan])
     if (keyspace?.keyCodec === partitionedCodec && partitionBytesOf(range.gte) > 0)
       load.noteKey(range.gte, 0, partitionBytesOf(range.gte))
 }

@@ -450,7 +450,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   #announce(changes: readonly Change[]): void {
     const shard = this.#shard
     const { onCommit } = this.#options
-    if (onCommit === undefined || changes.length === 0) return
+    if (onCommit === undefined || !changes.some(({ keyspace }) => keyspace === dataKeyspace)) return
     shard
       .commit()
       .then(() => onCommit(shard.id, eventsOf(changes)))
@@ -488,13 +488,13 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     let isFetching = false
     const values = new ValueSlab(requests.length)
     // Checking a revision takes a search in the log, and the gets of a batch have few different ones.
-    const states = new Map<number | undefined, At>()
+    let states: Map<number | undefined, At> | undefined
     const outcomes = requests.map((request): Outcome | Promise<Outcome> | undefined => {
       try {
         if (request.kind === 'write') return { value: this.#write(request) }
         if (bytes >= replyBytesMax) throw kvErrors.reply_too_large({ max: replyBytesMax })
-        const at = states.get(request.at) ?? this.#state(request.at, call)
-        if (request.at !== undefined) states.set(request.at, at)
+        const at = states?.get(request.at) ?? this.#state(request.at, call)
+        if (request.at !== undefined && requests.length > 1) states = (states ?? new Map()).set(request.at, at)
         const record = findRecord(this.#shard.store.owner, request, at)
         const entry = entryOf(request, record, values)
         if (!request.keysOnly) bytes += record?.valueBytes ?? 0

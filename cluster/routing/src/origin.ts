@@ -13,11 +13,15 @@ export class CallOrigin extends StepTimes {
   static current: CallOrigin | undefined
 
   /** Runs `run` with `origin` as the current one. */
-  static within<Result>(origin: CallOrigin | undefined, run: () => Result): Result {
+  static within<Result, Argument = void>(
+    origin: CallOrigin | undefined,
+    run: (argument: Argument) => Result,
+    argument?: Argument,
+  ): Result {
     const outer = CallOrigin.current
     CallOrigin.current = origin
     try {
-      return run()
+      return run(argument as Argument)
     } finally {
       CallOrigin.current = outer
     }

@@ -60,7 +60,7 @@ export class HostedShard implements Shard {
   readonly #steps: Steps
   readonly #lifetime = new AbortController()
   /** The commits that calls of the current turn share. */
-  readonly #nextCommits = new Map<CommitLevel, Promise<void>>()
+  readonly #nextCommits: { [Level in CommitLevel]?: Promise<void> | undefined } = {}
 
   constructor(
     id: number,
@@ -143,15 +143,10 @@ export class HostedShard implements Shard {
   }
 
   commit(acknowledgement: CommitLevel = 'quorum'): Promise<void> {
-    let commit = this.#nextCommits.get(acknowledgement)
-    if (commit === undefined) {
-      commit = this.clock.turn().then(() => {
-        this.#nextCommits.delete(acknowledgement)
-        return this.#settle(acknowledgement)
-      })
-      this.#nextCommits.set(acknowledgement, commit)
-    }
-    return commit
+    this.#nextCommits[acknowledgement] ??= new Promise((resolve, reject) => {
+      void this.clock.turn().then(() => this.#settle(acknowledgement, resolve, reject))
+    })
+    return this.#nextCommits[acknowledgement]
   }
 
   tick(): void {
@@ -207,15 +202,18 @@ export class HostedShard implements Shard {
     for (const service of [...this.services.values()].reverse()) service.stop?.()
   }
 
-  #settle(acknowledgement: CommitLevel): Promise<void> {
-    return new Promise((resolve, reject) => {
+  #settle(acknowledgement: CommitLevel, resolve: () => void, reject: (error: unknown) => void): void {
+    this.#nextCommits[acknowledgement] = undefined
+    const done = (error?: Error): void => {
+      if (error === undefined) resolve()
+      else reject(this.signal.aborted ? this.signal.reason : error)
+    }
+    try {
       this.signal.throwIfAborted()
-      const done = (error?: Error): void => {
-        if (error === undefined) resolve()
-        else reject(this.signal.aborted ? this.signal.reason : error)
-      }
       if (acknowledgement === 'sync') this.store.owner.settle(done, 'always')
       else this.store.owner.settle(done, this.durability, acknowledgement)
-    })
+    } catch (error) {
+      reject(error)
+    }
   }
 }

@@ -21,6 +21,10 @@ export class InFlightMap<Key, Value> {
     return this.#entries.values().next().value
   }
 
+  get(key: Key): Value | undefined {
+    return this.#entries.get(key)
+  }
+
   set(key: Key, value: Value): void {
     this.#entries.set(key, value)
   }

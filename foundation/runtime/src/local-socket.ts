@@ -31,10 +31,10 @@ export function socketAddressIn(folder: string): { readonly path: string; releas
 }
 
 /** Reports every failure as the socket's `error` event. */
-export function connectLocally(folder: string): net.Socket {
+export function connectLocally(folder: string, onread?: net.OnReadOpts): net.Socket {
   try {
     const { path, release } = socketAddressIn(folder)
-    return net.connect(path).once('close', release)
+    return net.connect({ path, onread }).once('close', release)
   } catch (error) {
     const socket = Object.assign(new net.Socket(), { connecting: true })
     setImmediate(() => socket.destroy(error as Error))

@@ -61,14 +61,21 @@ export class RequestRecord extends CallOrigin {
   forwarded: 'sent' | 'received' | undefined
   readonly #log: RequestLog
 
-  constructor(log: RequestLog, protocol: ClientProtocol, operation: string, user: string, address: string) {
+  constructor(
+    log: RequestLog,
+    protocol: ClientProtocol,
+    operation: string,
+    user: string,
+    address: string,
+    startedMs: number,
+  ) {
     super()
     this.#log = log
     this.protocol = protocol
     this.operation = operation
     this.user = user
     this.address = address
-    this.startedMs = log.clock.monotonic()
+    this.startedMs = startedMs
   }
 
   /** Counts one operation on a key, a prefix or a range. */
@@ -81,6 +88,23 @@ export class RequestRecord extends CallOrigin {
     if (!this.#log.auditsDeletes) return
     this.deletes ??= []
     this.deletes.push(recorded<Deleted>(keys))
+  }
+
+  noteFailure(error: unknown, isDenial: boolean, status: number): void {
+    this.outcome = isDenial ? 'denied' : 'failed'
+    this.error = error
+    this.status = status
+  }
+
+  /** Says that the handler of a request has settled. Redis counts its commands itself, and calls `RequestLog.end`. */
+  end(): void {
+    const log = this.#log
+    const { busiest } = log
+    // `touch` has counted the operations of a request with keys.
+    if (this.keys === undefined && busiest.isSampled()) busiest.count(this, undefined)
+    if (busiest.isTimeSampled(this.runningMs)) busiest.countTime(this, this.keys?.key)
+    log.end(this)
+    log.onServed?.(this)
   }
 }
 
@@ -104,7 +128,7 @@ export class RequestLog {
   readonly slow: SlowRequest[] = this.slowLog.requests
   /** Gets each record when it has ended. It is set while the server exports traces. */
   onEnd: ((record: RequestRecord) => void) | undefined
-  /** Gets each record that `serve` has ended, which is all but those of Redis. */
+  /** Gets each record that has ended itself, which is all but those of Redis. */
   onServed: ((record: RequestRecord) => void) | undefined
   readonly #audit: AuditLog
   readonly #limits: AccessLimits
@@ -131,8 +155,9 @@ export class RequestLog {
     address: string,
     traceparent?: string,
     tracestate?: string,
+    startedMs: number = this.clock.monotonic(),
   ): RequestRecord {
-    const record = new RequestRecord(this, protocol, operation, user, address)
+    const record = new RequestRecord(this, protocol, operation, user, address, startedMs)
     record.traceparent = traceparent
     record.tracestate = tracestate
     return record
@@ -148,18 +173,10 @@ export class RequestLog {
     isDenial: (error: unknown) => boolean,
     statusOf: (error: unknown) => number = () => 500,
   ): Result {
-    const end = (): void => {
-      // `touch` has counted the operations of a request with keys.
-      if (record.keys === undefined && this.busiest.isSampled()) this.busiest.count(record, undefined)
-      if (this.busiest.isTimeSampled(record.runningMs)) this.busiest.countTime(record, record.keys?.key)
-      this.end(record)
-      this.onServed?.(record)
-    }
+    const end = (): void => record.end()
     const fail = (error: unknown): void => {
-      record.outcome = isDenial(error) ? 'denied' : 'failed'
-      record.error = error
-      record.status = statusOf(error)
-      end()
+      record.noteFailure(error, isDenial(error), statusOf(error))
+      record.end()
     }
     let result: Result
     try {

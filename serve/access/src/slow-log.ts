@@ -14,7 +14,17 @@ const pathCharsMax = 128
 /** A record without what only traces and audits need. `time` is when it ended, in milliseconds since the epoch. */
 export type SlowRequest = Omit<
   RequestRecord,
-  'deletes' | 'traceparent' | 'tracestate' | 'error' | 'statuses' | 'http' | 'add' | 'touch' | 'noteDelete'
+  | 'deletes'
+  | 'traceparent'
+  | 'tracestate'
+  | 'error'
+  | 'statuses'
+  | 'http'
+  | 'add'
+  | 'touch'
+  | 'noteDelete'
+  | 'noteFailure'
+  | 'end'
 > & { readonly time: number }
 
 interface SlowCommand {

@@ -11,7 +11,6 @@ import { portableClock as clock, type Timer } from '@orbitkv/runtime/portable'
 import {
   ByteWriter,
   deadlineHeader,
-  type OperationsHead,
   type PackedOperation,
   type PackedResult,
   packedReadPath,
@@ -24,10 +23,10 @@ import {
 } from '@orbitkv/wire'
 import type { Request, Response } from './channel.ts'
 import { Delivery } from './delivery.ts'
-import { bytesFrom, encodeQuery } from './encoding.ts'
+import { bytesFrom } from './encoding.ts'
 import { clientErrors, type ErrorBody, isOfWholeRequest, needsRegrouping, ServerError } from './errors.ts'
 import { pausedMin, pausedPlainMax } from './limits.ts'
-import { type Attempt, mayHaveRun, retry, wasNotRun } from './retry.ts'
+import { Attempts, mayHaveRun, wasNotRun } from './retry.ts'
 import { isStrong, type Transport } from './transport.ts'
 import type { Bytes, Query } from './types.ts'
 
@@ -46,7 +45,10 @@ export interface Caller {
   readonly operation: PackedOperation<Bytes>
   resolve(result: never): void
   reject(error: unknown): void
+  /** What it throws fails only this call. */
   readonly decode: ((result: never) => unknown) | undefined
+  /** Whether `decode` keeps none of the result's bytes, which then need no copy. */
+  readonly borrows: boolean | undefined
   /** Makes the call in another way, if its shard cannot run it as an operation of a batch. */
   readonly alone: (() => Promise<unknown>) | undefined
   readonly signal: AbortSignal | undefined
@@ -59,6 +61,8 @@ export class Batch {
   declare options: BatchOptions
   /** The lane and sequence number by which the server recognizes a retry of packed writes. */
   sequence: string | undefined
+  /** The request that the shard must have run before this one. */
+  after: string | undefined
   readonly #transport: Transport
   readonly #slot: number | undefined
   /** Present if its writes need several shards. They then wait for a busy node in a line of their own, and for their whole timeout. */
@@ -70,8 +74,6 @@ export class Batch {
   readonly #callers: (Caller | undefined)[] = []
   /** Undefined unless a shard can recognize a repetition of the operations. */
   #delivery: Delivery | undefined
-  /** The request that the shard must have run before this one. */
-  #after: string | undefined
   /**
    * Whether the server has refused a read as cold. Until then, a packed batch of several reads asks only for values
    * that need no fetch from cold storage.
@@ -117,12 +119,37 @@ export class Batch {
   }
 
   /**
-   * Sends the batch, with retries, and leaves the operations open if that fails. Otherwise it calls `onEnd` before the last
-   * callers resume.
+   * Sends the operations from `start` to `end`, with retries. It calls `onEnd` before the last callers resume, or else `onError`,
+   * and then leaves the operations open.
    */
-  send(onEnd?: (hasReply: boolean) => void, after?: string): Promise<void> {
-    this.#after = after
-    return this.#retry(0, this.size, onEnd)
+  send(onEnd: (hasReply: boolean) => void, onError: (error: unknown) => void, start = 0, end = this.size): void {
+    const transport = this.#transport
+    const { kind, hasKeys, timeoutMs } = this.options
+    if (hasKeys || this.sequence !== undefined) this.#delivery ??= new Delivery()
+    const delivery = this.#delivery
+    const isRepeatable = kind !== 'write' || delivery !== undefined
+    let hasReply = false
+    const attempt = (attempts: Attempts): void => {
+      const open = this.#openIndexes(start, end)
+      if (open.length === 0) {
+        attempts.end()
+        return void onEnd(hasReply)
+      }
+      const decode = ({ body }: Response): PackedResult[] => {
+        const results = readResults(body, (view, at) => (this.#callers[open[at]]?.borrows ? view : bytesFrom(view)))
+        if (results.length !== open.length) throw clientErrors.bad_reply({ status: 200 })
+        hasReply = true
+        return results
+      }
+      transport.send(
+        this.#requestOf(open),
+        attempts,
+        { slot: this.#slot, decode, failureIn, isPatient: !!this.#span },
+        (results) => this.#settle(open, results, attempts, isRepeatable),
+        (error) => attempts.retry(error),
+      )
+    }
+    new Attempts({ timeoutMs, isRepeatable, delivery, timers: transport.timers }, attempt, onError).send()
   }
 
   /**
@@ -143,7 +170,9 @@ export class Batch {
       ]) {
         this.sequence = nextSequence()
         this.#delivery = undefined
-        await this.#retry(from, to).catch((other) => this.recover(other, nextSequence, from, to))
+        await new Promise((resolve, reject) => this.send(resolve, reject, from, to)).catch((other) =>
+          this.recover(other, nextSequence, from, to),
+        )
       }
       return
     }
@@ -155,101 +184,94 @@ export class Batch {
     )
   }
 
-  #retry(start: number, end: number, onEnd?: (hasReply: boolean) => void): Promise<void> {
-    const { kind, hasKeys, timeoutMs } = this.options
-    if (hasKeys || this.sequence !== undefined) this.#delivery ??= new Delivery()
-    const delivery = this.#delivery
-    const isRepeatable = kind !== 'write' || delivery !== undefined
-    const attemptOf = (attempt: Attempt): Promise<void> => this.#attempt(attempt, isRepeatable, onEnd, start, end)
-    return retry(attemptOf, { timeoutMs, isRepeatable, delivery })
-  }
-
   /**
-   * Sends the unfinished operations and settles those that get a final result. If any should be retried, throws its
-   * error, preferring an error that leaves the outcome unknown.
+   * Settles the operations that have a final result, from `first` on, and then sends the others again. If any has an error that
+   * allows a retry, it is that of the attempt, preferably one that leaves the outcome unknown.
    */
-  async #attempt(
-    attempt: Attempt,
+  #settle(
+    open: readonly number[],
+    results: readonly PackedResult[],
+    attempts: Attempts,
     isRepeatable: boolean,
-    onEnd: ((hasReply: boolean) => void) | undefined,
-    start: number,
-    end: number,
-  ): Promise<void> {
-    let hasReply = false
-    for (let open = this.#openIndexes(start, end); open.length > 0; open = this.#openIndexes(start, end)) {
-      const results = await this.#send(open, attempt)
-      if (results.length !== open.length) throw clientErrors.bad_reply({ status: 200 })
-      hasReply = true
-      let failure: ServerError | undefined
-      let hasColdReads = false
-      // If all callers resumed together, the client and the server would each idle while the other works.
-      const isAll =
-        open.length >= pausedMin &&
-        open.length === this.#transport.callCount &&
-        (open.length <= pausedPlainMax || this.#callers[0]?.operation.keyspace)
-      for (let at = 0; at < open.length; at++) {
-        if (isAll && at === open.length >> 1) {
-          await new Promise<void>(clock.defer)
-          await new Promise<void>(clock.defer)
-        }
-        const result = results[at]
-        const error = errorIn(result)
-        if (error === undefined) {
-          const caller = this.#take(open[at]!)
-          caller?.resolve((caller.decode === undefined ? result : caller.decode(result as never)) as never)
-        }
-        // Cold reads, and reads that did not fit in the reply, are resent without backoff: the batch made progress.
-        else if (error.code === 'engine.cold' && !this.#hasColdReads) hasColdReads = true
-        else if (error.code !== 'kv.reply_too_large') {
-          const refusal = new ServerError(error)
-          const isOfRequest = error.code === 'kv.condition_failed' || needsRegrouping(refusal)
-          // A refusal says nothing about an earlier attempt, so such a write must not be regrouped.
-          if ((isRepeatable && mayHaveRun(refusal)) || (attempt.isInDoubt && wasNotRun(refusal))) failure = refusal
-          else if (wasNotRun(refusal) || isOfRequest) failure ??= refusal
-          else this.#take(open[at]!)?.reject(this.#delivery?.reported(refusal) ?? refusal)
+    first = 0,
+    failure?: ServerError,
+    hadColdReads = this.#hasColdReads,
+  ): void {
+    const { length } = open
+    // If all callers resumed together, the client and the server would each idle while the other works.
+    const pauses =
+      first === 0 &&
+      length >= pausedMin &&
+      length === this.#transport.callCount &&
+      (length <= pausedPlainMax || this.#callers[0]?.operation.keyspace)
+    const end = pauses ? length >> 1 : length
+    for (let at = first; at < end; at++) {
+      const result = results[at]
+      const error = errorIn(result)
+      if (error === undefined) {
+        const caller = this.#take(open[at])
+        try {
+          caller?.resolve((caller.decode ? caller.decode(result as never) : result) as never)
+        } catch (thrown) {
+          caller!.reject(thrown)
         }
       }
-      this.#hasColdReads ||= hasColdReads
-      if (failure !== undefined) throw failure
+      // Cold reads, and reads that did not fit in the reply, are resent without backoff: the batch made progress.
+      else if (error.code === 'engine.cold' && !hadColdReads) this.#hasColdReads = true
+      else if (error.code !== 'kv.reply_too_large') {
+        const refusal = new ServerError(error)
+        const isOfRequest = error.code === 'kv.condition_failed' || needsRegrouping(refusal)
+        // A refusal says nothing about an earlier attempt, so such a write must not be regrouped.
+        if ((isRepeatable && mayHaveRun(refusal)) || (attempts.isInDoubt && wasNotRun(refusal))) failure = refusal
+        else if (wasNotRun(refusal) || isOfRequest) failure ??= refusal
+        else this.#take(open[at])?.reject(this.#delivery?.reported(refusal) ?? refusal)
+      }
     }
-    onEnd?.(hasReply)
+    if (pauses)
+      clock.defer(() =>
+        clock.defer(() => this.#settle(open, results, attempts, isRepeatable, end, failure, hadColdReads)),
+      )
+    else if (failure) attempts.retry(failure)
+    else attempts.send()
   }
 
-  #send(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
-    const ifCached = this.options.kind !== 'write' && !this.#hasColdReads && open.length > 1
-    const request = this.#requestOf(this.#bodyOf(open), ifCached)
-    return this.#transport.send(request, attempt, {
-      slot: this.#slot,
-      decode: resultsIn,
-      failureIn,
-      isPatient: !!this.#span,
-    })
-  }
-
-  #requestOf(body: Uint8Array, ifCached: boolean): Request {
+  #requestOf(open: readonly number[]): Request {
     const { kind, query, timeoutMs, traceparent } = this.options
-    const after = this.#after
-    const { sequence } = this
-    const { timeout, idempotencyTtl } = query
+    const { sequence, after } = this
+    const body = this.#bodyOf(open)
+    const ifCached = (kind !== 'write' && !this.#hasColdReads && open.length > 1) || undefined
     const deadline = this.#delivery && this.#transport.deadlineOf(this.#delivery, this.#slot, timeoutMs)
     const writePath = this.#span ? packedSpanPath : packedWritePath
     const path = kind === 'write' ? writePath : kind === 'scan' ? packedScanPath : packedReadPath
-    const headers: Record<string, string> = sequence === undefined ? {} : { [sequenceHeader]: sequence }
-    if (deadline !== undefined) headers[deadlineHeader] = `${deadline}`
-    if (isStrong(query) && (after ?? this.#span ?? traceparent ?? query.snapshot ?? query.ack) === undefined) {
-      const read = kind === 'scan' ? kind : 'read'
-      const operations: OperationsHead = {
-        kind: kind === 'write' ? kind : ifCached ? `cached-${read}` : read,
-        timeout: Number(timeout),
-        idempotencyTtl: Number(idempotencyTtl ?? 0),
-        sequence: sequence ?? '',
-        deadline,
+    const overHttp = (): Request => {
+      const headers = {
+        ...(sequence && { [sequenceHeader]: sequence }),
+        ...(deadline !== undefined && { [deadlineHeader]: `${deadline}` }),
       }
-      const url = path + encodeQuery({ timeout, idempotencyTtl, ifCached: ifCached || undefined })
-      return { method: 'POST', url, headers, body, operations }
+      return this.#transport.toRequest(
+        { method: 'POST', path, query: { ...query, after, ifCached }, headers },
+        traceparent,
+      )
     }
-    const all = { ...query, after, ifCached: ifCached || undefined }
-    return { ...this.#transport.toRequest({ method: 'POST', path, query: all, headers }, traceparent), body }
+    if (!isStrong(query) || (after ?? this.#span ?? traceparent ?? query.snapshot ?? query.ack) !== undefined)
+      return { ...overHttp(), body }
+    const operations = {
+      kind:
+        kind === 'write'
+          ? kind
+          : kind === 'scan'
+            ? ifCached
+              ? 'cached-scan'
+              : kind
+            : ifCached
+              ? 'cached-read'
+              : 'read',
+      timeout: query.timeout as number,
+      idempotencyTtl: query.idempotencyTtl as number,
+      sequence: sequence ?? '',
+      deadline,
+    } as const
+    return { method: 'POST', url: path, headers: {}, body, operations, overHttp }
   }
 
   #bodyOf(open: readonly number[]): Uint8Array {
@@ -275,10 +297,6 @@ export class Batch {
     this.#transport.endCall()
     return caller
   }
-}
-
-function resultsIn({ body }: Response): PackedResult[] {
-  return readResults(body, bytesFrom)
 }
 
 function errorIn(result: PackedResult): ErrorBody | undefined {

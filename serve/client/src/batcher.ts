@@ -24,6 +24,8 @@ const nothing = {}
 export interface Sending<Result> {
   readonly snapshot?: string | undefined
   readonly decode?: ((result: never) => Result) | undefined
+  /** See `Caller.borrows`. */
+  readonly borrows?: boolean
   /** See `Caller.alone`. */
   readonly alone?: (() => Promise<Result>) | undefined
   /** Of a scan that needs only one shard. */
@@ -87,7 +89,9 @@ export class Batcher {
   readonly #freeLanes: number[] = []
   #laneCount = 0
   #sequence = 0
-  readonly #groups = new Map<string, Group>()
+  #groups = new Map<string, Group>()
+  /** By kind, for the calls without options. */
+  readonly #defaults: Record<string, BatchOptions> = {}
   #unsent = new Set<BatchTurn>()
   /** The size of the last write batch. The next one preallocates this much, so that its buffer seldom has to grow. */
   #lastWriteBytes = 0
@@ -119,13 +123,13 @@ export class Batcher {
       const idempotencyKey = hasKeys ? transport.idempotencyKey(options) : undefined
       transport.beginCall()
       const hash = kind === 'write' && write === undefined ? hashOf(keyspace, key) : undefined
-      const { decode, alone, weight = key.length + (value?.length ?? 0) } = sending
+      const { decode, borrows, alone, weight = key.length + (value?.length ?? 0) } = sending
       const last = hash === undefined ? sending.last : this.#turns.last.get(hash)
       const first = write?.operations[0].key ?? key
       const slot = op === 'scan' ? sending.slot : transport.nodes.hasShards ? slotOfKey(first) : 0
       const turn = this.#turnFor(group, slot, weight, last, sending)
       const { batch } = turn
-      const caller: Caller = { operation, resolve, reject, decode, alone, signal }
+      const caller: Caller = { operation, resolve, reject, decode, borrows, alone, signal }
       assert(batch.size === 0 || turn.weight !== Infinity, 'a sent batch is full')
       batch.add(hasKeys ? { ...operation, idempotencyKey } : operation, caller)
       turn.weight += weight
@@ -152,10 +156,15 @@ export class Batcher {
     let name = snapshot === undefined ? kind : `${kind} ${snapshot}`
     const known = hasDefaults ? this.#groups.get(name) : undefined
     if (known !== undefined) return known
-    const query = kind === 'write' ? transport.writeQuery(options) : transport.readQuery(options, snapshot)
-    const hasKeys = kind === 'write' && idempotencyKey !== undefined
-    const timeoutMs = transport.timeoutOf(options)
-    const batchOptions: BatchOptions = { kind, hasKeys, query, timeoutMs, traceparent }
+    const isPlain = hasDefaults && snapshot === undefined
+    const batchOptions = (isPlain && this.#defaults[kind]) || {
+      kind,
+      hasKeys: kind === 'write' && idempotencyKey !== undefined,
+      query: kind === 'write' ? transport.writeQuery(options) : transport.readQuery(options, snapshot),
+      timeoutMs: transport.timeoutOf(options),
+      traceparent,
+    }
+    if (isPlain) this.#defaults[kind] = batchOptions
     if (!hasDefaults) name = JSON.stringify(batchOptions)
     const group = this.#groups.get(name) ?? { options: batchOptions, batches: {} }
     if (this.#groups.size === 0) clock.defer(this.#flush)
@@ -180,7 +189,7 @@ export class Batcher {
     const open = last ? last.followers?.[range + sharedOptionsOf(group)] : batches[range]
     if (!isFirst && open?.hasRoom(weight)) return open
     // A full request of scans leaves at once, so that the server reads it while this client decodes other pages.
-    if (open && options.kind === 'scan' && this.#unsent.delete(open)) void this.#start(open)
+    if (open && options.kind === 'scan' && this.#unsent.delete(open)) this.#start(open)
     const expectedBytes = options.kind === 'write' && !last ? this.#lastWriteBytes : 0
     const turn = new BatchTurn(new Batch(this.#transport, options, slot, expectedBytes, span), group, this.#turns, last)
     if (!last) batches[range] = turn
@@ -195,15 +204,15 @@ export class Batcher {
   readonly #flush = (): void => {
     const turns = this.#unsent
     this.#unsent = new Set()
-    this.#groups.clear()
+    this.#groups = new Map()
     for (const turn of turns) {
       const { options, bytes } = turn.batch
       if (options.kind === 'write' && !turn.isFollower) this.#lastWriteBytes = Math.min(bytes, batchWeightMax)
-      void this.#start(turn)
+      this.#start(turn)
     }
   }
 
-  async #start(turn: BatchTurn): Promise<void> {
+  #start(turn: BatchTurn): void {
     const { id, retriesWrites } = this.#transport
     const { batch } = turn
     const { kind, hasKeys } = batch.options
@@ -213,15 +222,19 @@ export class Batcher {
     const nextSequence = (): string | undefined => (lane === undefined ? lane : `${id}.${lane}.${++this.#sequence}`)
     batch.sequence = nextSequence()
     turn.name = batch.sequence
-    try {
-      await turn.run(!hasKeys, (after) => {
-        turn.weight = Infinity
-        return batch.send((hasReply) => turn.end(hasReply), after?.[0])
-      })
-    } catch (error) {
-      await batch.recover(error, nextSequence)
-      turn.end(needsRegrouping(error))
+    const onEnd = (hasSucceeded: boolean): void => {
+      turn.end(hasSucceeded)
+      if (lane !== undefined) this.#freeLanes.push(lane)
     }
-    if (lane !== undefined) this.#freeLanes.push(lane)
+    const onError = (error: unknown): unknown =>
+      batch.recover(error, nextSequence).then(() => onEnd(needsRegrouping(error)))
+    const send = (reject: (error: unknown) => void, after?: string[]): void => {
+      turn.weight = Infinity
+      batch.after = after?.[0]
+      batch.send(onEnd, reject)
+    }
+    // The promise of a follower only reports its failure.
+    if (turn.isFollower) turn.run(!hasKeys, (after) => new Promise((_, reject) => send(reject, after))).catch(onError)
+    else turn.start(() => send(onError))
   }
 }

@@ -13,8 +13,9 @@ export interface Request {
   readonly headers: Headers
   /** A string body is JSON. */
   readonly body?: Uint8Array | string | undefined
-  /** The shorter form of the method, URL and headers, for a channel that has it. */
+  /** The head of a frame of operations. The URL is then only the path, and `overHttp` returns the whole URL and the headers. */
   readonly operations?: OperationsHead | undefined
+  readonly overHttp?: () => Omit<Request, 'body'>
 }
 
 export interface Response {
@@ -31,12 +32,21 @@ export interface StreamEvent {
 
 export interface Channel {
   readonly authorization: string | undefined
-  /** Whether the channel pings the node, which lets it distinguish a slow call from a dead node. */
-  readonly hasPings: boolean
-  /** Sends a request and resolves to its response. Rejects if the response has an error status. */
-  request(request: Request, attempt: Attempt): Promise<Response>
+  /** A socket takes frames of operations. It pings the node, and so can tell a slow call from a dead node. */
+  readonly isSocket?: true
+  /** Sends a request, and calls one of the two functions. A response with an error status is an error. */
+  send(
+    request: Request,
+    attempt: Attempt,
+    resolve: (response: Response) => void,
+    reject: (error: unknown) => void,
+  ): void
   /** Sends a request and yields the events of its response. Aborting the signal makes the stream fail or end. */
   stream(request: Request, attempt: Attempt, signal: AbortSignal): AsyncIterable<StreamEvent>
+}
+
+export function responseOf(channel: Channel, request: Request, attempt: Attempt): Promise<Response> {
+  return new Promise((resolve, reject) => channel.send(request, attempt, resolve, reject))
 }
 
 export function jsonOf<Reply>({ status, body }: Response): Reply {

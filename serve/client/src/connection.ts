@@ -20,7 +20,7 @@ import {
   type ReplyHead,
   readServerFrame,
   socketPath,
-  takesOperations,
+  subprotocolV4,
   writeFrame,
 } from '@orbitkv/wire'
 import * as frameTypes from '@orbitkv/wire/frame-types'
@@ -42,7 +42,7 @@ interface Exchange {
 
 export class Connection implements Channel {
   declare readonly authorization: string | undefined
-  readonly hasPings = true
+  readonly isSocket = true
   /** Resolves to false if the connection closes before it opens. */
   declare readonly opened: Promise<boolean>
   /** `refused`: the node no longer accepts the credentials, and closes the connection after the calls in progress. */
@@ -50,12 +50,11 @@ export class Connection implements Channel {
   readonly #origin: string
   readonly #timeoutMs: number
   readonly #socket: Socket | undefined
-  readonly #exchanges = new Map<number, Exchange>()
+  #exchanges = new Map<number, Exchange>()
   #setOpened!: (isOpen: boolean) => void
   #output: ByteWriter | undefined
   /** The body received so far of a large frame that arrives split into `part` frames. */
   #parts: ByteWriter | undefined
-  #protocol = ''
   #lastId = 0
   #timer: Timer | undefined
   #tick = 0
@@ -70,7 +69,8 @@ export class Connection implements Channel {
     })
     try {
       this.#socket = platform.openSocket(origin.replace('http', 'ws') + socketPath, options, {
-        onOpen: (protocol) => this.#onOpen(protocol),
+        // Over HTTP, an older server gives a clear error.
+        onOpen: (protocol) => (protocol === subprotocolV4 ? this.#onOpen() : this.close('it was closed')),
         onMessage: (message) => this.#receive(message),
         onClose: (code, reason) => this.close(reason || 'it was closed', code === drainedCode),
       })
@@ -81,13 +81,11 @@ export class Connection implements Channel {
     }
   }
 
-  request(request: Request, attempt: Attempt): Promise<Response> {
-    return new Promise((resolve, reject) => {
-      const id = this.#start(request, { startTick: this.#tick, resolve, reject })
-      // V8 allocates a function literal in the old generation if it is assigned to a property, and the reply would live as long.
-      const cancel = (reason: unknown): void => this.#cancel(id, reason)
-      attempt.onOver = cancel
-    })
+  send(request: Request, attempt: Attempt, resolve: Exchange['resolve'], reject: Exchange['reject']): void {
+    const id = this.#start(request, { startTick: this.#tick, resolve, reject })
+    // V8 allocates a function literal in the old generation if it is assigned to a property, and the reply would live as long.
+    const cancel = (reason: unknown): void => this.#cancel(id, reason)
+    attempt.onOver = cancel
   }
 
   async *stream(request: Request, _attempt: Attempt, signal: AbortSignal): AsyncIterable<StreamEvent> {
@@ -148,9 +146,8 @@ export class Connection implements Channel {
     for (const id of this.#exchanges.keys()) this.#take(id)?.reject(error)
   }
 
-  #onOpen(protocol: string): void {
+  #onOpen(): void {
     if (this.state !== 'opening') return
-    this.#protocol = protocol
     this.state = 'open'
     this.#heardTick = this.#tick
     this.#socket?.hold(false)
@@ -158,8 +155,10 @@ export class Connection implements Channel {
   }
 
   #start({ method, url, headers, body, operations }: Request, exchange: Exchange): number {
-    if (this.state === 'closed')
-      throw clientErrors.unreachable({ url: this.#origin, reason: 'the connection has closed' })
+    if (this.state === 'closed') {
+      exchange.reject(clientErrors.unreachable({ url: this.#origin, reason: 'the connection has closed' }))
+      return -1
+    }
     do this.#lastId = (this.#lastId + 1) >>> 0
     while (this.#exchanges.has(this.#lastId))
     if (this.#exchanges.size === 0) {
@@ -168,15 +167,20 @@ export class Connection implements Channel {
       this.#scheduleTick()
     }
     this.#exchanges.set(this.#lastId, exchange)
-    if (operations && takesOperations(this.#protocol, operations))
-      this.#send(frameTypes.operations, this.#lastId, operations, body)
-    else this.#send(frameTypes.request, this.#lastId, [method, url, headers], body)
+    // While no other exchange is open, nothing is likely to join this frame.
+    const isAlone = this.#exchanges.size === 1
+    if (operations) this.#send(frameTypes.operations, this.#lastId, operations, body, isAlone)
+    else this.#send(frameTypes.request, this.#lastId, [method, url, headers], body, isAlone)
     return this.#lastId
   }
 
   #take(id: number): Exchange | undefined {
     const exchange = this.#exchanges.get(id)
-    if (this.#exchanges.delete(id) && this.#exchanges.size === 0) this.#socket?.hold(false)
+    if (this.#exchanges.delete(id) && this.#exchanges.size === 0) {
+      this.#socket?.hold(false)
+      // V8 links a Map's old tables to the new ones, so a Map that is kept would keep its dead entries through young collections.
+      this.#exchanges = new Map()
+    }
     return exchange
   }
 
@@ -187,17 +191,17 @@ export class Connection implements Channel {
     exchange.reject(reason)
   }
 
-  #send(type: FrameType, id: number, head?: unknown, body: Uint8Array | string = ''): void {
+  #send(type: FrameType, id: number, head?: unknown, body: Uint8Array | string = '', isAlone?: boolean): void {
     // A large frame is sent alone, so that no message exceeds the server's limit.
     if (body.length >= messageBytes) this.#flush()
     if (this.#output === undefined) {
       this.#output = spareOutput ?? new ByteWriter(body.length + 512)
       spareOutput = undefined
       // Flush in a microtask, so that the callers that are ready to run add their frames first.
-      void Promise.resolve().then(this.#flush)
+      if (!isAlone) void Promise.resolve().then(this.#flush)
     }
     writeFrame(this.#output, type, id, head, body)
-    if (this.#output.length >= messageBytes) this.#flush()
+    if (isAlone || this.#output.length >= messageBytes) this.#flush()
   }
 
   readonly #flush = (): void => {

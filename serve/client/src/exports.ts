@@ -1,4 +1,4 @@
-/** The exports that both entry points (index.ts and web.ts) share. Each adds its own `connect`. */
+/** The exports that all entry points (index.ts, browser.ts and web.ts) share. Each adds its own `connect`. */
 
 export { hasCode, OrbitError } from '@orbitkv/base'
 export type {

@@ -18,7 +18,6 @@ type Options = Pick<LinkOptions, 'http' | 'attemptMs'>
 
 export class HttpChannel implements Channel {
   declare readonly authorization: string | undefined
-  readonly hasPings = false
   readonly #options: Options
   readonly #origin: string
   /** By the path of their shared request. */
@@ -31,8 +30,15 @@ export class HttpChannel implements Channel {
     this.#origin = origin
   }
 
-  async request(request: Request, { deadlineMs }: Attempt): Promise<Response> {
-    return this.#readWhole(await this.#open(request, { silenceMs: this.#options.attemptMs, deadlineMs }))
+  send(
+    request: Request,
+    { deadlineMs }: Attempt,
+    resolve: (response: Response) => void,
+    reject: (error: unknown) => void,
+  ): void {
+    this.#open(request, { silenceMs: this.#options.attemptMs, deadlineMs })
+      .then((response) => this.#readWhole(response))
+      .then(resolve, reject)
   }
 
   stream(request: Request, { deadlineMs }: Attempt, signal: AbortSignal): AsyncIterable<StreamEvent> {

@@ -1,6 +1,7 @@
-/** The client on Node, published as `orbitkv/client`. Other runtimes get web.ts. */
+/** The client on Node, published as `orbitkv/client`. Other runtimes get browser.ts or web.ts. */
 
 import { isDirectoryPath } from '@orbitkv/runtime/local-socket'
+import { realSharedTimers } from '@orbitkv/runtime/portable'
 import { type Connect, type CreateClient, connectWith, createClientWith } from './client.ts'
 import { connectToDirectory } from './directory.ts'
 import { nodeHttp } from './node-http.ts'
@@ -8,7 +9,7 @@ import { openNodeSocket } from './node-socket.ts'
 
 export * from './exports.ts'
 
-const platform = { http: nodeHttp, openSocket: openNodeSocket }
+const platform = { http: nodeHttp, openSocket: openNodeSocket, timers: realSharedTimers }
 
 /**
  * Connects to a server, a cluster, or a directory that another process has opened with `share`.

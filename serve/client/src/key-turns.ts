@@ -70,7 +70,7 @@ export class Turn {
 
   /** Calls `send` in its turn. If `mayBeEarly`, it first tries to do so earlier, with the names of the earlier requests. */
   run<Result>(mayBeEarly: boolean, send: (after?: string[]) => Promise<Result>): Promise<Result> {
-    return this.#earlier.length === 0 ? this.#send(send) : this.#runLater(mayBeEarly, send)
+    return this.#earlier.length === 0 ? this.start(send) : this.#runLater(mayBeEarly, send)
   }
 
   async #runLater<Result>(mayBeEarly: boolean, send: (after?: string[]) => Promise<Result>): Promise<Result> {
@@ -79,7 +79,7 @@ export class Turn {
       await Turn.reach(earlier, sent)
       const after = earlier.flatMap(({ name }) => name ?? [])
       try {
-        if (after.length === earlier.length) return await this.#send(send, after)
+        if (after.length === earlier.length) return await this.start(send, after)
       } catch (error) {
         if (!hasCode(error, 'kv.condition_failed') && !needsRegrouping(error) && !isOfWholeRequest(error)) throw error
         if (this.#state === sent) this.#state = waiting
@@ -88,7 +88,7 @@ export class Turn {
     await Turn.reach(earlier, ended)
     // The callers of the earlier writes may write again at once, and can then still join this request.
     if (this.kind === 'shared') await new Promise<void>(clock.defer)
-    return this.#send(send)
+    return this.start(send)
   }
 
   /** What is left of the timeout of a write that was called at `calledMs`. */
@@ -132,7 +132,8 @@ export class Turn {
     }
   }
 
-  #send<Result>(send: (after?: string[]) => Promise<Result>, after?: string[]): Promise<Result> {
+  /** Calls `send` now. Without `after`, the earlier turns must have ended. */
+  start<Result>(send: (after?: string[]) => Result, after?: string[]): Result {
     assert(
       after !== undefined || this.#earlier.every((turn) => turn.#state === ended),
       'a turn overtakes no earlier one',

@@ -32,14 +32,20 @@ function intercept(t: TestContext, db: Client, around: (send: Send, count: numbe
   const api = db.api as Transport
   const send = api.send.bind(api)
   let count = 0
-  t.mock.method(api, 'send', (...[request, attempt, options]: Parameters<typeof send>) =>
-    /^\/v1\/(txn|packed\/(write|span)|leases)/.test(request.url)
-      ? around(
-          () => send(request, { ...attempt, deadlineMs: portableClock.monotonic() + 15_000, isOver: false }, options),
-          ++count,
-        )
-      : send(request, attempt, options),
-  )
+  t.mock.method(api, 'send', (...[request, attempt, options, resolve, reject]: Parameters<typeof send>) => {
+    if (!/^\/v1\/(txn|packed\/(write|span)|leases)/.test(request.url))
+      return send(request, attempt, options, resolve, reject)
+    const sendCopy = () =>
+      new Promise((...settle) =>
+        send(
+          request,
+          { ...attempt, deadlineMs: portableClock.monotonic() + 15_000, isOver: false },
+          options,
+          ...settle,
+        ),
+      )
+    around(sendCopy, ++count).then(resolve, reject)
+  })
 }
 
 /** The request with this number stays in the network, until the returned function delivers it. */

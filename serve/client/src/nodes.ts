@@ -20,7 +20,7 @@ export interface ClusterReply {
   readonly nodes: readonly { readonly id: string; readonly url: string }[]
   readonly slots?: readonly { readonly last: number; readonly leader?: string }[]
   readonly clusterVersion?: number
-  /** The node's clock, in Unix milliseconds. Release 0.10.0 omits it. */
+  /** The node's clock, in Unix milliseconds. A mounted handler omits it. */
   readonly time?: number | undefined
   readonly id?: string
   readonly self?: string

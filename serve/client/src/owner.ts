@@ -1,8 +1,11 @@
 /** Reaches the process that owns a data directory, through the directory's socket. */
 
+import type { OnReadOpts } from 'node:net'
 import { minute } from '@orbitkv/base'
 import { connectLocally, socketFolderOf } from '@orbitkv/runtime/local-socket'
+import { realSharedTimers } from '@orbitkv/runtime/portable'
 import { headBytesMax, messageBytesMax } from '@orbitkv/wire'
+import { responseOf } from './channel.ts'
 import { Connection } from './connection.ts'
 import { HttpChannel } from './http-channel.ts'
 import { nodeHttp } from './node-http.ts'
@@ -23,8 +26,15 @@ export interface OwnerConnection {
 /** `onAbsent` is called when a connection to the owner fails. */
 export function platformOf(directory: string, onAbsent?: () => void): Platform {
   const folder = socketFolderOf(directory)
-  const dialer = { createConnection: () => connectLocally(folder).once('error', () => onAbsent?.()) }
-  return { http: (options) => nodeHttp(options, dialer), openSocket: (...given) => openNodeSocket(...given, dialer) }
+  const dialer = {
+    createConnection: ({ onread }: { onread?: OnReadOpts }) =>
+      connectLocally(folder, onread).once('error', () => onAbsent?.()),
+  }
+  return {
+    http: (options) => nodeHttp(options, dialer),
+    openSocket: (...given) => openNodeSocket(...given, dialer),
+    timers: realSharedTimers,
+  }
 }
 
 /** Resolves to a closed connection if nobody serves the socket. */
@@ -41,7 +51,7 @@ export async function connectToOwner(directory: string): Promise<OwnerConnection
     async send(method, url, body) {
       const channel = (body?.length ?? 0) < messageBytesMax - headBytesMax ? socket : http
       const attempt = { deadlineMs: Infinity, isInDoubt: false, isOver: false }
-      return Buffer.from((await channel.request({ method, url, headers: {}, body }, attempt)).body)
+      return Buffer.from((await responseOf(channel, { method, url, headers: {}, body }, attempt)).body)
     },
     close: () => socket.close('the client is closed'),
   }

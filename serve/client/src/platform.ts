@@ -1,16 +1,22 @@
 /** What the client needs from its runtime: HTTP requests and a WebSocket. Node and the web each implement it. */
 
+import type { Clock } from '@orbitkv/runtime/portable'
 import type { Request } from './channel.ts'
 import type { ConnectOptions } from './types.ts'
 
 export interface Platform {
   http(options: ConnectOptions): HttpStack
   openSocket(url: string, options: SocketOptions, events: SocketEvents): Socket
+  /** Makes the timers for the timeouts of one client's calls. Default: those of the clock. */
+  timers?(): Timers
 }
+
+export type Timers = Pick<Clock, 'after'>
 
 /** On Node, replaces the TCP connection to a URL. */
 export interface Dialer {
-  createConnection(): unknown
+  /** With `onread`, the socket reads into that buffer. */
+  createConnection(options: { readonly onread?: unknown }): unknown
 }
 
 export interface HttpStack {

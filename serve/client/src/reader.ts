@@ -43,10 +43,21 @@ export abstract class Reads<Key, Value, Range, Found> {
     return Promise.all(Array.from(keys, (key) => this.get(key, options)))
   }
 
-  readonly getAsync: Reads<Key, Value, Range, Found>['get'] = (key, options) => this.get(key, options)
-  readonly getManyAsync: Reads<Key, Value, Range, Found>['getMany'] = (keys, options) => this.getMany(keys, options)
-  readonly hasAsync: Reads<Key, Value, Range, Found>['has'] = (key, options) => this.has(key, options)
-  readonly rangeAsync: Reads<Key, Value, Range, Found>['range'] = (options) => this.range(options)
+  getAsync(key: Key, options?: ReadOptions): Promise<Value | undefined> {
+    return this.get(key, options)
+  }
+
+  getManyAsync(keys: readonly Key[], options?: ReadOptions): Promise<(Value | undefined)[]> {
+    return this.getMany(keys, options)
+  }
+
+  hasAsync(key: Key, options?: ReadOptions): Promise<boolean> {
+    return this.has(key, options)
+  }
+
+  rangeAsync(options?: Range): AsyncIterable<Found> {
+    return this.range(options)
+  }
 }
 
 export abstract class BaseReader extends Reads<Bytes, ReadBytes, RangeOptions, Entry<ReadBytes>> implements Reader {

@@ -16,7 +16,7 @@ import {
 import { utf8BytesPerCharMax } from '@orbitkv/bytes/portable'
 import { portableClock as clock, randomId } from '@orbitkv/runtime/portable'
 import { ByteWriter, deadlineHeader, headBytesMax, messageBytesMax } from '@orbitkv/wire'
-import { type Channel, jsonOf, type Request, type Response, type StreamEvent } from './channel.ts'
+import { type Channel, jsonOf, type Request, type Response, responseOf, type StreamEvent } from './channel.ts'
 import { Credentials } from './credentials.ts'
 import { Delivery } from './delivery.ts'
 import { checkInteger, checkNames, encodeQuery, refuseOption } from './encoding.ts'
@@ -31,7 +31,7 @@ import {
 } from './limits.ts'
 import type { Link } from './link.ts'
 import { type ClusterReply, Nodes, parseUrls, slotOfKey } from './nodes.ts'
-import type { Platform } from './platform.ts'
+import type { Platform, Timers } from './platform.ts'
 import type { LoadQueries } from './queries/index.ts'
 import { type Attempt, isTransient, retry, wasNotRun } from './retry.ts'
 import { Subscription } from './subscription.ts'
@@ -67,6 +67,7 @@ export class Transport implements Api {
   /** A random id for this client, which makes its idempotency keys and batch sequence numbers unique. */
   readonly id: string = randomId()
   declare readonly retriesWrites: boolean
+  declare readonly timers: Timers | undefined
   /** The calls in progress. */
   callCount = 0
   readonly #options: ConnectOptions
@@ -87,6 +88,7 @@ export class Transport implements Api {
 
   constructor(platform: Platform, texts: readonly string[], options: ConnectOptions, loadQueries: LoadQueries) {
     this.loadQueries = loadQueries
+    this.timers = platform.timers?.()
     checkInteger('timeout', options.timeout, 1, timeoutMsMax)
     checkInteger('attemptTimeout', options.attemptTimeout, 1, timeoutMsMax)
     checkInteger('connections', options.connections, 1)
@@ -118,7 +120,7 @@ export class Transport implements Api {
     const link = this.nodes.home
     const channel = link.overHttp(await this.#credentials.authorization())
     try {
-      this.#learn(link, clusterIn(await channel.request(discovery, this.#singleAttempt())))
+      this.#learn(link, clusterIn(await responseOf(channel, discovery, this.#singleAttempt())))
       this.#credentials.noteAccepted(channel.authorization)
     } catch (error) {
       this.nodes.failOver(link)
@@ -266,32 +268,59 @@ export class Transport implements Api {
     return { method, url, headers, body: body instanceof ByteWriter ? body.written() : JSON.stringify(body) }
   }
 
-  /** Sends a request once, without retries, and decodes the reply. */
-  async send<Reply>(request: Request, attempt: Attempt, options: SendOptions<Reply>): Promise<Reply> {
-    // A watch must see the writes that were started after it.
-    if (this.#opening.size > 0 && request.method !== 'GET') await Promise.all(this.#opening)
-    const link = options.link ?? this.nodes.linkFor(options.slot)
-    const found = this.#channelFor(link, request)
-    const channel = found instanceof Promise ? await found : found
-    if (attempt.isOver) throw clientErrors.closed({ what: 'call' })
-    try {
-      const response = await channel.request(
-        channel.hasPings && options.isPatient ? untilDeadline(request, attempt) : request,
-        attempt,
-      )
-      const reply = options.decode(response)
-      this.#mergeSession(response.session ?? '')
-      this.#credentials.noteAccepted(channel.authorization)
-      this.#noteFailure(options.failureIn?.(reply), link, channel, options.slot)
-      this.#refreshNodes()
-      return reply
-    } catch (error) {
-      if (attempt.isOver) throw error
-      // The first call of a client that has not connected may have met a server that is too old for it.
-      if (!this.nodes.isDiscovered && request !== discovery && [400, 404].includes(Object(error).status))
-        await this.#probe(link).then(checkVersion, () => {})
-      throw this.#noteFailure(error, link, channel, options.slot)
+  /** Sends a request once, without retries, and decodes the reply. It calls one of the two functions, or throws. */
+  send<Reply>(
+    request: Request,
+    attempt: Attempt,
+    options: SendOptions<Reply>,
+    resolve: (reply: Reply) => void,
+    reject: (error: unknown) => void,
+  ): void {
+    let link: Link
+    const choose = (): Channel | Promise<Channel> => {
+      link = options.link ?? this.nodes.linkFor(options.slot)
+      return this.#channelFor(link, request)
     }
+    const start = (channel: Channel): void => {
+      if (attempt.isOver) throw clientErrors.closed({ what: 'call' })
+      const fail = async (error: unknown): Promise<never> => {
+        if (attempt.isOver) throw error
+        // The first call of a client that has not connected may have met a server that is too old for it.
+        if (!this.nodes.isDiscovered && request !== discovery && [400, 404].includes(Object(error).status))
+          await this.#probe(link).then(checkVersion, () => {})
+        throw this.#noteFailure(error, link, channel, options.slot)
+      }
+      const onError = (error: unknown): void => void fail(error).catch(reject)
+      const onResponse = (response: Response): void => {
+        let reply: Reply
+        try {
+          reply = options.decode(response)
+          this.#mergeSession(response.session ?? '')
+        } catch (error) {
+          return void onError(error)
+        }
+        this.#credentials.noteAccepted(channel.authorization)
+        this.#noteFailure(options.failureIn?.(reply), link, channel, options.slot)
+        this.#refreshNodes()
+        resolve(reply)
+      }
+      if (request.overHttp && !channel.isSocket) request = { ...request.overHttp(), body: request.body }
+      channel.send(
+        channel.isSocket && options.isPatient ? untilDeadline(request, attempt) : request,
+        attempt,
+        onResponse,
+        onError,
+      )
+    }
+    // A watch must see the writes that were started after it.
+    const found =
+      this.#opening.size > 0 && request.method !== 'GET' ? Promise.all(this.#opening).then(choose) : choose()
+    if (found instanceof Promise) found.then(start).catch(reject)
+    else start(found)
+  }
+
+  #ask<Reply>(request: Request, attempt: Attempt, options: SendOptions<Reply>): Promise<Reply> {
+    return new Promise((resolve, reject) => this.send(request, attempt, options, resolve, reject))
   }
 
   close(): Promise<void> {
@@ -320,7 +349,7 @@ export class Transport implements Api {
         traceparent,
       )
       if (options.onOutput) return this.#sendStreamed(untilDeadline(request, attempt), slot, attempt, options.onOutput)
-      return this.send(request, attempt, { slot, decode: jsonOf<Reply>, isPatient })
+      return this.#ask(request, attempt, { slot, decode: jsonOf<Reply>, isPatient })
     }
     const send = async (attempt: Attempt): Promise<Reply> => {
       const { headers } = call.obtainHeaders === undefined ? call : await this.#withObtainedHeaders(call)
@@ -333,7 +362,7 @@ export class Transport implements Api {
       throw delivery?.reported(error) ?? error
     }
     try {
-      return await retry(send, { timeoutMs, isRepeatable, signal: options.signal, delivery })
+      return await retry(send, { timeoutMs, isRepeatable, signal: options.signal, delivery, timers: this.timers })
     } finally {
       this.endCall()
     }
@@ -438,7 +467,7 @@ export class Transport implements Api {
     if (!isDue || this.#isDiscovering || this.#closing !== undefined) return
     const link = this.nodes.home
     this.#isDiscovering = true
-    this.send(discovery, this.#singleAttempt(), { link, decode: clusterIn })
+    this.#ask(discovery, this.#singleAttempt(), { link, decode: clusterIn })
       .then((cluster) => this.#learn(link, cluster))
       // If discovery fails, the known nodes stay in use.
       .catch(() => {
@@ -458,7 +487,7 @@ export class Transport implements Api {
 
   /** Asks a node to describe the cluster. A failure does not count against the nodes in use. */
   async #probe(link: Link): Promise<ClusterReply> {
-    return clusterIn(await (await this.#channelFor(link, discovery)).request(discovery, this.#singleAttempt()))
+    return clusterIn(await responseOf(await this.#channelFor(link, discovery), discovery, this.#singleAttempt()))
   }
 
   #singleAttempt(): Attempt {

@@ -2,13 +2,14 @@
 
 import { messageOf } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
-import { authorizationPrefix, subprotocol, subprotocolV3, subprotocolV4 } from '@orbitkv/wire'
+import { authorizationPrefix, subprotocol, subprotocolV4 } from '@orbitkv/wire'
 import { toBase64, toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { HttpStack, Socket, SocketEvents, SocketOptions } from './platform.ts'
+import type { ConnectOptions } from './types.ts'
 
 export function openWebSocket(url: string, { authorization }: SocketOptions, events: SocketEvents): Socket {
-  const protocols = [subprotocol, subprotocolV3, subprotocolV4]
+  const protocols = [subprotocol, subprotocolV4]
   if (authorization !== undefined) {
     const base64 = toBase64(toBytes(authorization, 'token'))
     protocols.push(authorizationPrefix + base64.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', ''))
@@ -29,7 +30,8 @@ export function openWebSocket(url: string, { authorization }: SocketOptions, eve
   }
 }
 
-export function fetchHttp(): HttpStack {
+export function fetchHttp({ tls }: ConnectOptions): HttpStack {
+  if (tls) throw clientErrors.unsupported({ what: 'the option tls', needs: 'Node' })
   const closed = new AbortController()
   return {
     async open(origin, { method, url, headers, body }, { silenceMs, stream = closed.signal }) {

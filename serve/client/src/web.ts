@@ -1,4 +1,4 @@
-/** The client for browsers, Bun and edge runtimes. Nothing that it imports may import Node. */
+/** The client for Bun, and for runtimes other than Node that load it without a bundler. Nothing that it imports may import Node. */
 
 import { type Connect, type CreateClient, connectWith, createClientWith } from './client.ts'
 import { nodeHttp } from './node-http.ts'
@@ -9,7 +9,8 @@ export * from './exports.ts'
 
 const platform: Platform = {
   // Jest's jsdom environment has no fetch, and fetch has no TLS options.
-  http: (options) => (typeof fetch === 'function' && options.tls === undefined ? fetchHttp() : nodeHttp(options)),
+  http: (options) =>
+    typeof fetch === 'function' && options.tls === undefined ? fetchHttp(options) : nodeHttp(options),
   openSocket: openWebSocket,
 }
 

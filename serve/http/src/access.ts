@@ -151,27 +151,22 @@ export class Caller {
   }
 
   /** Runs the handler of one of this caller's requests, and records it. The keys are those that it authorizes before it waits. */
-  serve<Result>(
-    operation: string,
-    traceparent: unknown,
-    handle: (record?: RequestRecord) => Result,
-    tracestate?: unknown,
-  ): Result {
-    const { requests } = this.#access
-    if (requests === undefined) return handle()
+  serve<Result>(operation: string, traceparent: unknown, handle: () => Result, tracestate?: unknown): Result {
+    const record = this.begin(operation, traceparent, tracestate)
+    if (record === undefined) return handle()
+    return this.#access.requests!.serve(record, handle, isDenial, (error) => statusOf(error, record))
+  }
+
+  /** Starts the record of one of this caller's requests, if the server keeps any. */
+  begin(operation: string, traceparent: unknown, tracestate: unknown, startedMs?: number): RequestRecord | undefined {
     const context = typeof traceparent === 'string' ? traceparent : undefined
     const state = typeof tracestate === 'string' ? tracestate : undefined
-    const record = requests.begin(
-      this.client?.protocol ?? 'http',
-      operation,
-      this.user.name,
-      this.#address,
-      context,
-      state,
-    )
-    const statusOf = (error: unknown): number =>
-      error instanceof OrbitError ? errorBody(error, record.statuses).status : 500
-    return requests.serve(record, () => handle(record), isDenial, statusOf)
+    const protocol = this.client?.protocol ?? 'http'
+    return this.#access.requests?.begin(protocol, operation, this.user.name, this.#address, context, state, startedMs)
+  }
+
+  noteFailure(record: RequestRecord, error: unknown): void {
+    record.noteFailure(error, isDenial(error), statusOf(error, record))
   }
 
   get address(): string {
@@ -350,6 +345,10 @@ function useOf(command: number, key: Uint8Array | undefined, isRead: boolean): U
     channelCount: 0,
     touchesUnknownKeys: false,
   }
+}
+
+function statusOf(error: unknown, { statuses }: RequestRecord): number {
+  return error instanceof OrbitError ? errorBody(error, statuses).status : 500
 }
 
 function isDenial(error: unknown): boolean {

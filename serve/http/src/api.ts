@@ -10,9 +10,10 @@ import { headBytesMax, socketPath } from '@orbitkv/wire'
 import { isLoopback, type Sender, type SharedAccess } from './access.ts'
 import { type HttpLimits, httpConfig } from './config.ts'
 import type { ConnectionSocket } from './connection-socket.ts'
-import { Dispatcher, type DispatcherOptions, type Outgoing, pathOf, refusal } from './dispatcher.ts'
+import { Dispatcher, type DispatcherOptions } from './dispatcher.ts'
 import { errorBody, httpErrors } from './errors.ts'
 import type { EncodedEvent } from './event-streams.ts'
+import { type Outgoing, pathOf, refusal } from './exchange.ts'
 import { readBody } from './input.ts'
 import { type HttpListener, type ListenerOptions, listenHttp } from './listener.ts'
 import { Login, type LoginRules } from './login.ts'
@@ -153,8 +154,7 @@ export class HttpApi {
       const login = this.#loginOf(rules, senderOf(incoming))
       await login.caller()
       dispatcher.assertOpen()
-      const socket = this.#listener?.detach(incoming.socket)
-      if (socket !== undefined) sockets.accept(incoming, socket, login)
+      sockets.accept(incoming, login, () => this.#listener?.detach(incoming.socket))
       return undefined
     } catch (error) {
       return refusal(dispatcher.describe(error))

@@ -1,4 +1,4 @@
-/** A runtime connection as the duplex stream that node:http or ws parses. Made by listener.ts only. */
+/** A runtime connection as the duplex stream that node:http parses. Made by listener.ts only. */
 
 import { Duplex } from 'node:stream'
 import type { ClientEntry } from '@orbitkv/access'
@@ -20,7 +20,7 @@ export class ConnectionSocket extends Duplex {
   #heldBytes = 0
   #onDrain: Done | undefined
   #isPaused = false
-  #isReplaced = false
+  #isDetached = false
 
   constructor(connection: Connection, client: ClientEntry) {
     super()
@@ -48,14 +48,13 @@ export class ConnectionSocket extends Duplex {
     return this.#connection.pendingBytes
   }
 
-  /** Moves the connection to a new stream. To its reader, this one looks as if the peer had gone. */
-  replace(): ConnectionSocket {
-    const next = new ConnectionSocket(this.#connection, this.client)
+  /** Gives up the connection. To its reader, this stream looks as if the peer had gone. */
+  detach(): Connection {
     this.client.hold(-this.#heldBytes)
     this._read()
-    this.#isReplaced = true
+    this.#isDetached = true
     this.destroy()
-    return next
+    return this.#connection
   }
 
   override _read(): void {
@@ -108,7 +107,7 @@ export class ConnectionSocket extends Duplex {
   }
 
   override _destroy(error: Error | null, done: Done): void {
-    if (!this.#isReplaced) {
+    if (!this.#isDetached) {
       this.#connection.destroy()
       this.client.close()
     }

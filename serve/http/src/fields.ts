@@ -52,13 +52,16 @@ export const queryFlag: Field<string, boolean> = v.pipe(
 export const ttlMsMax = 100 * 365 * day
 export const idempotencyKey: Field<string> = v.pipe(v.string(), v.minLength(1), v.maxLength(256))
 
+export const timeoutMsMax: number = 5 * minute
+export const idempotencyTtlMsMax: number = day
+
 /** Query parameters of every route that calls a shard. */
-export const callQuery = { timeout: v.optional(queryDuration(5 * minute)) }
+export const callQuery = { timeout: v.optional(queryDuration(timeoutMsMax)) }
 export const readQuery = { ...callQuery, consistency: v.optional(v.picklist(['strong', 'session', 'eventual'])) }
 export const writeQuery = {
   ...callQuery,
   ack: v.optional(v.picklist(['one', 'quorum', 'all'])),
-  idempotencyTtl: v.optional(queryDuration(day)),
+  idempotencyTtl: v.optional(queryDuration(idempotencyTtlMsMax)),
 }
 
 export const error = v.object({

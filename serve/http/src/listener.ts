@@ -13,6 +13,7 @@ import type { Address, Clock, Connection, ListenOptions, Network } from '@orbitk
 import { every, inMicrotask } from '@orbitkv/runtime'
 import { ConnectionSocket } from './connection-socket.ts'
 import { errorBody, httpErrors } from './errors.ts'
+import type { Upgraded } from './server-socket.ts'
 
 // An `import` of node:http also loads Node's WebSocket client, which adds a tenth to the start of a server.
 const { createServer, STATUS_CODES } = process.getBuiltinModule('node:http')
@@ -38,7 +39,7 @@ export interface HttpListener {
    * Takes the connection of a request away from HTTP; the caller then limits its waits. Undefined if it has closed. Node's own
    * `upgrade` event would also take the requests that merely offer another protocol, as `curl --http2` does.
    */
-  detach(socket: Duplex): ConnectionSocket | undefined
+  detach(socket: Duplex): Upgraded | undefined
   /** Stops accepting, and gives the requests in progress this long to finish. */
   close(graceMs?: number): Promise<void>
 }
@@ -51,7 +52,7 @@ export async function listenHttp(options: ListenerOptions, handle: RequestListen
   const { network, clock, headerBytesMax, requestMsMax, isShared = false, isInternal = false } = options
   const clients = options.clients ?? new ClientTable({ clock })
   const peers = new Map<Duplex, Peer>()
-  const detached = new Set<Duplex>()
+  const detached = new Set<Connection>()
   const count = (): number => peers.size + detached.size
   const server = createServer({ maxHeaderSize: headerBytesMax, requireHostHeader: false }, (request, response) => {
     const peer = peers.get(request.socket)
@@ -111,10 +112,15 @@ export async function listenHttp(options: ListenerOptions, handle: RequestListen
     },
     detach(socket) {
       if (!(socket instanceof ConnectionSocket) || socket.destroyed) return undefined
-      const next = socket.replace()
+      const { client } = socket
+      const connection = socket.detach()
       peers.delete(socket)
-      detached.add(next)
-      return next.on('close', () => detached.delete(next))
+      detached.add(connection)
+      const release = (): void => {
+        detached.delete(connection)
+        client.close()
+      }
+      return { connection, client, release }
     },
     close: (graceMs = 0) => (closing ??= close(graceMs)),
   }

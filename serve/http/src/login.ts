@@ -29,7 +29,8 @@ export class Login {
   #caller: Caller | undefined
   /** The hashes at the last check. A user gets a new array whenever it changes. */
   #passwordHashes: readonly string[] | undefined
-  #validUntilMs = Number.POSITIVE_INFINITY
+  /** Only a token's check ages. */
+  #validUntilMs: number | undefined
   #lookup: Promise<Caller> | undefined
 
   constructor(rules: LoginRules, sender: Sender) {
@@ -41,8 +42,8 @@ export class Login {
   caller(): Caller | Promise<Caller> {
     const { access, clock, allowedOrigins } = this.#rules
     const known = this.#caller
-    if (known !== undefined && known.user.hashes === this.#passwordHashes && clock.monotonic() < this.#validUntilMs) {
-      return known
+    if (known !== undefined && known.user.hashes === this.#passwordHashes) {
+      if (this.#validUntilMs === undefined || clock.monotonic() < this.#validUntilMs) return known
     }
     const { headers } = this.#sender
     const token = tokenIn(headers.authorization)

@@ -6,7 +6,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import type { Intake, Job } from '@orbitkv/routing'
 import type { TimeSlice } from '@orbitkv/runtime'
-import type { RequestHead } from '@orbitkv/wire'
+import type { OperationsHead, RequestHead } from '@orbitkv/wire'
 import * as v from 'valibot'
 import type { Caller } from './access.ts'
 import type { Statuses } from './errors.ts'
@@ -62,6 +62,12 @@ export interface Route<Query = unknown, Body = unknown, Json = unknown> {
   /** Callers who may run this command skip the rate limits here, so that an administrator can act under overload. */
   readonly exemptRight?: string
   readonly query?: v.GenericSchema<unknown, Query>
+  /** The frames of operations that it serves. Their head is its native query, into which an HTTP request is translated. */
+  readonly packed?: {
+    readonly kinds: readonly OperationsHead['kind'][]
+    ofFrame(head: OperationsHead): Query
+    ofHttp?(query: Query, headers: IncomingHttpHeaders): Query
+  }
   /** A JSON schema, or `rawBody`. */
   readonly body?: v.GenericSchema<unknown, Body>
   /** Decodes a body that is packed. If it returns undefined, the body is what `body` says. */

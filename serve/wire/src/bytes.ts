@@ -1,27 +1,28 @@
 /** Sequential writing and bounds-checked reading of big-endian fields. A blob is a u32 length and that many bytes. */
 
 import { decodeText, encodeTextInto, utf8BytesPerCharMax } from '@orbitkv/bytes/portable'
-import { wireErrors } from './errors.ts'
+import { readErrors } from './malformed.ts'
 
 const capacityMin = 256
 
 /** Node's pool saves an allocation and the zeroing. Only bytes that were written are ever handed out. */
-function allocate(bytes: number): Uint8Array {
+export function allocate(bytes: number): Uint8Array {
   const pooled = globalThis.Buffer?.allocUnsafe(bytes)
   return pooled === undefined ? new Uint8Array(bytes) : new Uint8Array(pooled.buffer, pooled.byteOffset, bytes)
 }
 
 export class ByteWriter {
   length = 0
-  #bytes: Uint8Array
+  /** Its memory, which is replaced when it grows. */
+  declare bytes: Uint8Array
 
   constructor(capacity: number = capacityMin) {
-    this.#bytes = allocate(capacity)
+    this.bytes = allocate(capacity)
   }
 
   /** A view, which later writes leave unchanged. */
   written(start = 0, end: number = this.length): Uint8Array {
-    return this.#bytes.subarray(start, end)
+    return this.bytes.subarray(start, end)
   }
 
   /** Starts again in the same memory, which changes the views that were taken. */
@@ -31,7 +32,7 @@ export class ByteWriter {
 
   u8(value: number): void {
     this.#reserve(1)
-    this.#bytes[this.length++] = value
+    this.bytes[this.length++] = value
   }
 
   u32(value: number): void {
@@ -48,7 +49,7 @@ export class ByteWriter {
 
   raw(bytes: Uint8Array): void {
     this.#reserve(bytes.length)
-    this.#bytes.set(bytes, this.length)
+    this.bytes.set(bytes, this.length)
     this.length += bytes.length
   }
 
@@ -60,13 +61,13 @@ export class ByteWriter {
       return
     }
     this.#reserve(4 + utf8BytesPerCharMax * value.length)
-    const bytes = encodeTextInto(value, this.#bytes, this.length + 4)
+    const bytes = encodeTextInto(value, this.bytes, this.length + 4)
     this.#setU32(this.length, bytes)
     this.length += 4 + bytes
   }
 
   #setU32(offset: number, value: number): void {
-    const bytes = this.#bytes
+    const bytes = this.bytes
     bytes[offset] = value >>> 24
     bytes[offset + 1] = value >>> 16
     bytes[offset + 2] = value >>> 8
@@ -74,42 +75,42 @@ export class ByteWriter {
   }
 
   #reserve(bytes: number): void {
-    if (this.length + bytes <= this.#bytes.length) return
+    if (this.length + bytes <= this.bytes.length) return
     const larger = allocate(Math.max(4 * this.length, this.length + bytes + capacityMin))
     larger.set(this.written())
-    this.#bytes = larger
+    this.bytes = larger
   }
 }
 
 export class ByteReader {
-  readonly #bytes: Uint8Array
+  declare protected readonly bytes: Uint8Array
+  protected offset = 0
   readonly #buffer: ArrayBufferLike
   readonly #bufferOffset: number
-  #offset = 0
 
   constructor(bytes: Uint8Array) {
-    this.#bytes = bytes
+    this.bytes = bytes
     this.#buffer = bytes.buffer
     this.#bufferOffset = bytes.byteOffset
   }
 
   get isAtEnd(): boolean {
-    return this.#offset === this.#bytes.length
+    return this.offset === this.bytes.length
   }
 
   u8(): number {
-    return this.#bytes[this.#take(1)]!
+    return this.bytes[this.#take(1)]!
   }
 
   u32(): number {
-    const bytes = this.#bytes
+    const bytes = this.bytes
     const at = this.#take(4)
     return ((bytes[at]! << 24) | (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!) >>> 0
   }
 
   u64(): number {
     const value = this.u32() * 2 ** 32 + this.u32()
-    if (value > Number.MAX_SAFE_INTEGER) throw wireErrors.malformed({ problem: 'a number is not below 2^53' })
+    if (value > Number.MAX_SAFE_INTEGER) throw readErrors.malformed({ problem: 'a number is not below 2^53' })
     return value
   }
 
@@ -120,9 +121,9 @@ export class ByteReader {
   }
 
   #take(bytes: number): number {
-    const start = this.#offset
-    if (bytes > this.#bytes.length - start) throw wireErrors.malformed({ problem: 'it ends inside a field' })
-    this.#offset += bytes
+    const start = this.offset
+    if (bytes > this.bytes.length - start) throw readErrors.malformed({ problem: 'it ends inside a field' })
+    this.offset += bytes
     return start
   }
 }
@@ -131,7 +132,7 @@ export function decodeJson(bytes: Uint8Array): unknown {
   try {
     return JSON.parse(decodeText(bytes))
   } catch (cause) {
-    throw wireErrors.malformed({ problem: 'a field is not JSON' }, cause)
+    throw readErrors.malformed({ problem: 'a field is not JSON' }, cause)
   }
 }
 

@@ -1,8 +1,9 @@
 /** Errors of the wire formats; documented in docs/errors.md. */
 
 import { defineErrors } from '@orbitkv/base'
+import { readErrors } from './malformed.ts'
 
 export const wireErrors = defineErrors('wire', {
-  malformed: { retry: 'no', text: 'malformed message: {problem}' },
+  ...readErrors.specs,
   too_large: { retry: 'no', text: 'the batch or transaction has {count} {what}; the limit is {countMax}; split it' },
 })

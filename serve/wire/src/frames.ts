@@ -10,8 +10,8 @@
 import { decodeText } from '@orbitkv/bytes/portable'
 import { type ByteReader, type ByteWriter, decodeJson } from './bytes.ts'
 import { subprotocolV2, subprotocolV3, subprotocolV4 } from './connection.ts'
-import { wireErrors } from './errors.ts'
 import * as frameTypes from './frame-types.ts'
+import { readErrors } from './malformed.ts'
 import { type OperationsHead, readOperationsHead, writeOperationsHead } from './operations.ts'
 
 export type FrameType = (typeof frameTypes)[keyof typeof frameTypes]
@@ -50,7 +50,7 @@ export function writeFrame(
 
 export function readFrame(reader: ByteReader, limitBytes: number = Number.POSITIVE_INFINITY): Frame {
   return readFrameWith(reader, (type, head) => {
-    if (head.length > limitBytes) throw wireErrors.malformed({ problem: `a head has more than ${limitBytes} bytes` })
+    if (head.length > limitBytes) throw readErrors.malformed({ problem: `a head has more than ${limitBytes} bytes` })
     return type === frameTypes.operations ? readOperationsHead(head) : decodeHead(type, head)
   })
 }
@@ -63,7 +63,7 @@ export function readServerFrame(reader: ByteReader): Frame {
 function readFrameWith(reader: ByteReader, decode: typeof decodeHead): Frame {
   const type = reader.u8() as FrameType
   if (type < frameTypes.request || type > frameTypes.results)
-    throw wireErrors.malformed({ problem: `frame type ${type}` })
+    throw readErrors.malformed({ problem: `frame type ${type}` })
   return { type, id: reader.u32(), head: decode(type, reader.blob()), body: reader.blob() }
 }
 

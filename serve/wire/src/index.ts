@@ -5,10 +5,9 @@ export * from './connection.ts'
 export { wireErrors } from './errors.ts'
 export * as frameTypes from './frame-types.ts'
 export * from './frames.ts'
-export { maskedFrame, plainFrame, Unmasker } from './masking.ts'
 export { readOperations } from './operation-reader.ts'
 export { writeOperation } from './operation-writer.ts'
-export { type OperationsHead, requestHeadOf } from './operations.ts'
+export type { OperationsHead } from './operations.ts'
 export {
   boundNames,
   deadlineHeader,
@@ -27,3 +26,4 @@ export {
   sharedScanEntriesMax,
 } from './packed.ts'
 export * from './results.ts'
+export * from './websocket.ts'

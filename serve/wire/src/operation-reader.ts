@@ -8,7 +8,6 @@ import { ByteReader, decodeShortText } from './bytes.ts'
 import { wireErrors } from './errors.ts'
 import * as flags from './flags.ts'
 import {
-  boundNames,
   type IndexedOperation,
   intents,
   kinds,
@@ -57,11 +56,12 @@ export function readOperations(body: Uint8Array): IndexedOperation[] {
   return operations
 }
 
+/** Most operations name the same keyspace as the last one, also in the next body, and can share its object. */
+let lastKeyspace: PackedKeyspace | undefined
+
 class OperationReader extends ByteReader {
   #partsLeft = 2 * partsMax
   #indexKeysLeft = indexKeysMax
-  /** Most operations of a body name the same keyspace, and can share its object. */
-  #keyspace: PackedKeyspace | undefined
 
   operation(allowed: Partial<Record<Kind, number>>): IndexedOperation {
     const op = kinds[this.u8() - 1]
@@ -90,12 +90,12 @@ class OperationReader extends ByteReader {
   }
 
   #readKeyspace(): PackedKeyspace {
-    const last = this.#keyspace
+    const last = lastKeyspace
     const name = this.#text(nameCharsMax, last?.name)
     const keyCodec = this.#text(nameCharsMax, last?.keyCodec)
     if (name === '') throw malformed('a keyspace has no name')
-    if (name !== last?.name || keyCodec !== last.keyCodec) this.#keyspace = { name, keyCodec }
-    return this.#keyspace!
+    if (name !== last?.name || keyCodec !== last.keyCodec) lastKeyspace = { name, keyCodec }
+    return lastKeyspace!
   }
 
   #indexing(): PackedIndexing {
@@ -137,11 +137,26 @@ class OperationReader extends ByteReader {
   #scan(): PackedScan {
     const set = this.#flags(7)
     const limit = this.u32()
-    const cursor = this.#text(textBytesMax) || undefined
+    const cursor = this.#text(textBytesMax, '') || undefined
     const index =
       set & 2 ? { name: this.#text(nameCharsMax), version: this.#version(), isPartial: (set & 4) !== 0 } : undefined
-    const [prefix, gt, gte, lt, lte] = boundNames.map(() => (this.#flags(1) ? this.blob() : undefined))
-    return { reverse: (set & 1) !== 0, limit, cursor, index, prefix, gt, gte, lt, lte }
+    const reverse = (set & 1) !== 0
+    // The order is that of `boundNames`.
+    return {
+      reverse,
+      limit,
+      cursor,
+      index,
+      prefix: this.#bound(),
+      gt: this.#bound(),
+      gte: this.#bound(),
+      lt: this.#bound(),
+      lte: this.#bound(),
+    }
+  }
+
+  #bound(): Uint8Array | undefined {
+    return this.#flags(1) ? this.blob() : undefined
   }
 
   #list<Item>(countMax: number, what: string, read: () => Item): Item[] {
@@ -154,11 +169,24 @@ class OperationReader extends ByteReader {
 
   /** Returns `likely` without decoding, if the bytes are that ASCII text. */
   #text(charsMax: number, likely?: string): string {
+    if (likely !== undefined && this.#takes(likely)) return likely
     const bytes = this.blob()
-    if (likely !== undefined && isAsciiOf(bytes, likely)) return likely
     const text = bytes.length > 3 * charsMax ? undefined : decodeShortText(bytes)
     if (text === undefined || text.length > charsMax) throw malformed(`a text has more than ${charsMax} characters`)
     return text
+  }
+
+  /** Passes the next blob if it is this ASCII text. */
+  #takes(text: string): boolean {
+    const { bytes, offset } = this
+    const start = offset + 4
+    if (start + text.length > bytes.length || this.u32() !== text.length) this.offset = offset
+    else {
+      let at = 0
+      while (at < text.length && bytes[start + at] === text.charCodeAt(at) && bytes[start + at] <= 0x7f) at++
+      this.offset = at === text.length ? start + at : offset
+    }
+    return this.offset !== offset
   }
 
   #version(): number {
@@ -172,12 +200,6 @@ class OperationReader extends ByteReader {
     if (set > max) throw malformed('unknown flag')
     return set
   }
-}
-
-function isAsciiOf(bytes: Uint8Array, text: string): boolean {
-  if (bytes.length !== text.length) return false
-  for (let at = 0; at < bytes.length; at++) if (bytes[at] > 0x7f || bytes[at] !== text.charCodeAt(at)) return false
-  return true
 }
 
 function malformed(problem: string): Error {

@@ -1,13 +1,11 @@
 /**
- * The head of an `operations` frame, which stands for the head of a packed request with the default options.
+ * The head of an `operations` frame, which is a packed request with the default options.
  *
  *   u8 kind | u32 timeout | for a write: u32 idempotencyTtl | blob sequence | u64 deadline, which may be absent
  */
 
 import { ByteReader, type ByteWriter, decodeShortText } from './bytes.ts'
-import { wireErrors } from './errors.ts'
-import type { RequestHead } from './frames.ts'
-import { deadlineHeader, packedReadPath, packedScanPath, packedWritePath, sequenceHeader } from './packed.ts'
+import { readErrors } from './malformed.ts'
 
 const kinds = ['read', 'cached-read', 'write', 'scan', 'cached-scan'] as const
 
@@ -20,24 +18,6 @@ export interface OperationsHead {
   readonly sequence: string
   /** The value of `deadlineHeader`. */
   readonly deadline?: number | undefined
-}
-
-/** The latest URL of each kind. A client repeats its options, and a string that is reused is also compared faster. */
-const urls = new Map<string, Pick<OperationsHead, 'timeout' | 'idempotencyTtl'> & { readonly url: string }>()
-
-export function requestHeadOf({ kind, timeout, idempotencyTtl, sequence, deadline }: OperationsHead): RequestHead {
-  let last = urls.get(kind)
-  if (last?.timeout !== timeout || last.idempotencyTtl !== idempotencyTtl) {
-    const url =
-      kind === 'write'
-        ? `${packedWritePath}?timeout=${timeout}&idempotencyTtl=${idempotencyTtl}`
-        : `${kind.endsWith('scan') ? packedScanPath : packedReadPath}?timeout=${timeout}${kind.startsWith('cached') ? '&ifCached=true' : ''}`
-    last = { timeout, idempotencyTtl, url }
-    urls.set(kind, last)
-  }
-  const headers: Record<string, string> = sequence === '' ? {} : { [sequenceHeader]: sequence }
-  if (deadline !== undefined) headers[deadlineHeader] = String(deadline)
-  return ['POST', last.url, headers]
 }
 
 /** Writes the head as a blob. `sequence` must be ASCII. */
@@ -58,6 +38,6 @@ export function readOperationsHead(bytes: Uint8Array): OperationsHead {
   const idempotencyTtl = kind === 'write' ? reader.u32() : 0
   const sequence = kind === 'write' ? decodeShortText(reader.blob()) : ''
   const deadline = kind === 'write' && !reader.isAtEnd ? reader.u64() : undefined
-  if (kind === undefined || !reader.isAtEnd) throw wireErrors.malformed({ problem: 'a head of operations is wrong' })
+  if (kind === undefined || !reader.isAtEnd) throw readErrors.malformed({ problem: 'a head of operations is wrong' })
   return { kind, timeout, idempotencyTtl, sequence, deadline }
 }

@@ -2,7 +2,7 @@
 
 import { decodeText } from '@orbitkv/bytes/portable'
 import { ByteReader, type ByteWriter, decodeJson } from './bytes.ts'
-import { wireErrors } from './errors.ts'
+import { readErrors } from './malformed.ts'
 import * as tags from './tags.ts'
 
 export interface PackedEntry {
@@ -114,16 +114,24 @@ function writeOutcome(writer: ByteWriter, outcome: PackedOutcome): void {
   writer.blob(found.value)
 }
 
-/** Keys and values are views of the body, unless `keep` replaces them. The values in a page of an index always are. */
-export function readResults(body: Uint8Array, keep: (view: Uint8Array) => Uint8Array = (view) => view): PackedResult[] {
+/**
+ * Keys and values are views of the body, unless `keep` replaces them. It gets the position of their result too. The values in a
+ * page of an index always are views.
+ */
+export function readResults(
+  body: Uint8Array,
+  keep: (view: Uint8Array, position: number) => Uint8Array = (view) => view,
+): PackedResult[] {
   const reader = new ByteReader(body)
+  const results: PackedResult[] = []
+  const kept = (view: Uint8Array = reader.blob()): Uint8Array => keep(view, results.length)
 
   function readResult(): PackedResult {
     switch (reader.u8()) {
       case tags.absent:
         return undefined
       case tags.entry:
-        return { revision: reader.u64(), expiresAt: reader.u64(), value: keep(reader.blob()) }
+        return { revision: reader.u64(), expiresAt: reader.u64(), value: kept() }
       case tags.written:
         return reader.u64()
       case tags.deleted:
@@ -137,7 +145,7 @@ export function readResults(body: Uint8Array, keep: (view: Uint8Array) => Uint8A
       case tags.snapshot:
         return { snapshot: decodeText(reader.blob()), result: readResult() as PackedSnapshotRead['result'] }
       default:
-        throw wireErrors.malformed({ problem: 'unknown result' })
+        throw readErrors.malformed({ problem: 'unknown result' })
     }
   }
 
@@ -148,7 +156,7 @@ export function readResults(body: Uint8Array, keep: (view: Uint8Array) => Uint8A
       revision: reader.u64(),
       deleted: reader.u32(),
       failedCondition: reader.u32() - 1,
-      found: set & 8 ? { revision: reader.u64(), value: keep(reader.blob()) } : set & 4 ? null : undefined,
+      found: set & 8 ? { revision: reader.u64(), value: kept() } : set & 4 ? null : undefined,
     }
   }
 
@@ -156,13 +164,13 @@ export function readResults(body: Uint8Array, keep: (view: Uint8Array) => Uint8A
     const cursor = decodeText(reader.blob()) || undefined
     const entries: PackedPageEntry[] = []
     for (let count = reader.u32(); count > 0; count--) {
-      const key = keep(reader.blob())
+      const key = kept()
       const keyOffset = reader.u32()
       const type = reader.u8() && decodeText(reader.blob())
       const revision = reader.u64()
       const expiresAt = reader.u64()
       const value = reader.blob()
-      const entry: PackedPageEntry = { key, value: keyOffset ? value : keep(value), revision }
+      const entry: PackedPageEntry = { key, value: keyOffset ? value : kept(value), revision }
       if (expiresAt) entry.expiresAt = expiresAt
       if (type) entry.collection = type
       if (keyOffset) entry.keyOffset = keyOffset
@@ -171,7 +179,6 @@ export function readResults(body: Uint8Array, keep: (view: Uint8Array) => Uint8A
     return { entries, cursor }
   }
 
-  const results: PackedResult[] = []
   while (!reader.isAtEnd) results.push(readResult())
   return results
 }

@@ -91,17 +91,17 @@ export class ExpiryIndex {
     if (!anyEntries && !hasExpiryOrLease(changes)) return changes
     this.#hasEntries = true
     const completed: Change[] = []
-    // Tracks earlier changes within this batch, which the engine does not have yet.
-    const within = changes.length > 1 ? new Map<string, Lifetime>() : undefined
+    // The lifetimes that earlier changes of this batch have changed, which the engine does not have yet.
+    let within: Map<string, Lifetime> | undefined
     for (const change of changes) {
       let written = change
       if (change.kind !== 'delete-range') {
-        const name = within === undefined ? '' : nameOf(change)
-        const before = within?.get(name) ?? (anyEntries ? this.#lifetimeOf(change) : unlimited)
+        const before = within?.get(nameOf(change)) ?? (anyEntries ? this.#lifetimeOf(change) : unlimited)
         const after = change.kind === 'put' ? { expiresAt: change.expiresAt, lease: change.lease } : unlimited
         if (after.expiresAt > 0) this.#startBy(after.expiresAt)
         written = addEntries(completed, change, before, after, now)
-        within?.set(name, after)
+        const isKept = before.expiresAt === after.expiresAt && before.lease === after.lease
+        if (!isKept && change !== changes.at(-1)) within = (within ?? new Map()).set(nameOf(change), after)
       }
       completed.push(written)
     }

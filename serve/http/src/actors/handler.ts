@@ -5,21 +5,24 @@
  */
 
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
+import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { getRequestListener } from '@hono/node-server'
 import { AccessRegistry, Catalogue } from '@orbitkv/access'
 import { type ActorGateway, type ActorType, actorErrors, typeNameOf } from '@orbitkv/actors'
 import { MiB, minute, second } from '@orbitkv/base'
 import { clusterVersionMax } from '@orbitkv/routing'
-import type { Clock } from '@orbitkv/runtime'
+import { type Clock, PublicConnection } from '@orbitkv/runtime'
 import * as v from 'valibot'
 import { Caller } from '../access.ts'
 import { toResponse } from '../api.ts'
 import { httpConfig } from '../config.ts'
-import { Dispatcher, pathOf, refusal } from '../dispatcher.ts'
+import { Dispatcher } from '../dispatcher.ts'
 import { httpErrors, type Statuses } from '../errors.ts'
+import { pathOf, refusal } from '../exchange.ts'
 import { corsHeaders, isCrossOrigin, preflightHeaders } from '../origins.ts'
 import { type Route, route } from '../route.ts'
+import type { Upgraded } from '../server-socket.ts'
 import { Sockets, senderOf } from '../sockets.ts'
 import { Visitor } from '../visitor.ts'
 import { callRoutes, followRoutes, loginRoute, typeStreamsRoute } from './call-routes.ts'
@@ -170,10 +173,7 @@ export function mountActors(
       const visitor = new Visitor(shown, 'application')
       const caller = admit(shown, visitor)
       if (sockets.count >= limits.connectionsMax) throw httpErrors.unavailable({ reason: 'too many connections' })
-      const { remoteAddress: host = '', remotePort: port = 0 } = request.socket
-      const client = access.clients.open('http', { host, port }, () => socket.destroy())
-      socket.once('close', () => client.close())
-      sockets.accept(request, Object.assign(socket, { client }), { caller: () => caller }, head)
+      sockets.accept(request, { caller: () => caller }, () => upgradedFrom(socket, head))
       const probe = (method: string, path: string): Promise<boolean> =>
         new Promise((resolve) => routeHandshake(probeOf(handshake, method, path, resolve)))
       guards.set(visitor, new PathGuard(probe))
@@ -184,6 +184,14 @@ export function mountActors(
       refuseUpgrade(socket, status, String(body))
       return new Response(null, { status })
     }
+  }
+
+  function upgradedFrom(socket: Duplex, head: Buffer): Upgraded | undefined {
+    if (!socket.readable || !socket.writable) return void socket.destroy()
+    socket.unshift(head)
+    const connection = new PublicConnection((socket as Socket).setNoDelay())
+    const client = access.clients.open('http', connection.remote, () => connection.destroy())
+    return { connection, client, release: () => client.close() }
   }
 
   function watchLogin(handshake: Handshake, visitor: Visitor): void {

@@ -62,6 +62,8 @@ interface CallQuery {
   readonly timeout?: number | undefined
   readonly snapshot?: string | undefined
   readonly idempotencyTtl?: number | undefined
+  /** A frame of operations has this in place of the header. */
+  readonly deadline?: number | undefined
 }
 
 export type CallRequest = ApiRequest<CallQuery>
@@ -84,12 +86,20 @@ export function withSession<Result>(
   request: CallRequest,
   run: (session: KvSession) => Eventually<Result>,
 ): Eventually<Result> {
-  if (request.query.snapshot !== undefined) request.caller.authorize('orbit.at')
-  const session = new KvSession(router, sessionOptionsOf(request))
+  const session = sessionOf(router, request)
   return andThen(run(session), (result) => {
-    request.replyHeaders['orbit-session'] = session.token
+    noteToken(request, session)
     return result
   })
+}
+
+export function sessionOf(router: Router, request: CallRequest): KvSession {
+  if (request.query.snapshot !== undefined) request.caller.authorize('orbit.at')
+  return new KvSession(router, sessionOptionsOf(request))
+}
+
+export function noteToken({ replyHeaders }: CallRequest, { token }: KvSession): void {
+  replyHeaders['orbit-session'] = token
 }
 
 /** The key is scoped to the user, whose name cannot contain a space. */
@@ -107,6 +117,7 @@ export function idempotencyOf(
 export function retentionOf({ query, headers }: CallRequest): Retention {
   const { idempotencyTtl: retainMs = idempotencyMsDefault } = query
   const deadline = headers[deadlineHeader]
+  if (query.deadline !== undefined) return { retainMs, deadline: query.deadline }
   if (deadline === undefined) return { retainMs }
   if (/^\d{1,15}$/.test(String(deadline))) return { retainMs, deadline: Number(deadline) }
   throw httpErrors.bad_request({ problem: 'Orbit-Deadline must be a Unix time in milliseconds' })

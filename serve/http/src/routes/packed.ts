@@ -25,27 +25,38 @@ import {
   packedReadPath,
   packedSpanPath,
   packedWritePath,
-  readOperations,
   sequenceHeader,
 } from '@orbitkv/wire'
 import * as v from 'valibot'
 import type { Caller } from '../access.ts'
 import { httpErrors } from '../errors.ts'
 import { idempotencyKey, queryFlag, writeQuery } from '../fields.ts'
-import { type Route, rawBody, route } from '../route.ts'
+import { type ApiRequest, type Route, rawBody, route } from '../route.ts'
 import { fewGetsMax } from './batches.ts'
 import {
   type CallRequest,
   deadlineHelp,
   idempotencyOf,
-  orderOf,
+  noteToken,
   retentionOf,
   sessionHeader,
+  sessionOf,
   snapshotQuery,
   withSession,
 } from './common.ts'
 import { admitWrite, authorizeMutation, unpackWrite } from './transactions.ts'
-import { checkTtl, failureOf, PackedBatch, refusalOf, toMutation, unpack } from './unpacking.ts'
+import {
+  checkDurations,
+  checkTtl,
+  failureOf,
+  PackedBatch,
+  readQueryOf,
+  refusalOf,
+  toMutation,
+  unpack,
+} from './unpacking.ts'
+
+type WriteQuery = CallRequest['query'] & { readonly after?: string | undefined; readonly sequence?: string | undefined }
 
 const smallReplyBytesMax = 512 * KiB
 /** Writes are cheap, and share their syncs, so more of them run at a time than of other requests. */
@@ -80,24 +91,27 @@ function readRoute(router: Router): Route {
   // That is only a guess, so the batches that wait for a shard are limited too, as if each took a mebibyte.
   let pendingCount = 0
   const endPending = (): number => pendingCount--
-  return route({
+  const query = v.strictObject({ ...snapshotQuery, ifCached: v.optional(queryFlag) })
+  return route<v.InferOutput<typeof query>, IndexedOperation[], never>({
     method: 'POST',
     path: packedReadPath,
     name: 'packedRead',
     summary: 'Run independent reads that are given in binary',
-    query: v.strictObject({ ...snapshotQuery, ifCached: v.optional(queryFlag) }),
+    query,
+    packed: { kinds: ['read', 'cached-read'], ofFrame: readQueryOf },
     headers: sessionHeader,
-    body: rawBody,
+    // `unpack` decodes every body.
+    body: rawBody as never,
+    unpack: (body) => unpack(router, body),
     reply: 'bytes',
     hasLargeReply({ caller: { client }, body }) {
-      if (client === undefined) return false
-      if (client.room.isOverfull) return readOperations(body).length > 1
+      if (client === undefined || body.length <= 1) return false
+      if (client.room.isOverfull) return true
       const isTrusted = smallReaders.has(client) && pendingCount * MiB < client.room.bytesMax
-      return !isTrusted && readOperations(body).length > fewGetsMax
+      return !isTrusted && body.length > fewGetsMax
     },
     handle(request) {
-      const { caller, query } = request
-      const operations = unpack(router, request.body)
+      const { caller, query, body: operations } = request
       const takesSnapshots = operations[0]?.takesSnapshot
       const batch = new PackedBatch(caller, operations, (operation): Get => {
         const { op, key, keysOnly, keyspace, at, takesSnapshot } = operation
@@ -111,17 +125,16 @@ function readRoute(router: Router): Route {
         return at === undefined ? get : { ...get, at }
       })
       const gets = batch.admitted
-      const read = withSession(
-        router,
-        request,
-        (session): Eventually<Outcome<unknown>[]> =>
-          takesSnapshots ? session.getAtNewSnapshots(gets) : session.getAtOnce(gets),
-      )
+      const session = sessionOf(router, request)
+      const read: Eventually<Outcome<unknown>[]> = takesSnapshots
+        ? session.getAtNewSnapshots(gets)
+        : session.getAtOnce(gets)
       if (read instanceof Promise && gets.length > fewGetsMax) {
         pendingCount++
         read.then(endPending, endPending)
       }
       return andThen(read, (outcomes) => {
+        noteToken(request, session)
         const reply = batch.reply(
           outcomes.map((outcome) =>
             'error' in outcome ? failureOf(outcome) : (outcome.value as Entry | SnapshotRead),
@@ -143,29 +156,42 @@ function writeRoute(
   own: Pick<Route, 'path' | 'name' | 'summary' | 'intake' | 'placesOf' | 'keepsOrder'>,
 ): Route {
   const maySpan = own.path === packedSpanPath
-  return route({
+  return route<WriteQuery, IndexedOperation[], never>({
     ...own,
     method: 'POST',
     query: v.strictObject({ ...writeQuery, after: v.optional(idempotencyKey) }),
+    packed: {
+      kinds: maySpan ? [] : ['write'],
+      ofFrame(head) {
+        checkDurations(head)
+        const { timeout, idempotencyTtl, sequence, deadline } = head
+        return { timeout, idempotencyTtl, sequence: sequence || undefined, deadline }
+      },
+      ofHttp: (query, headers) => ({ ...query, sequence: headers[sequenceHeader]?.toString() }),
+    },
     headers: {
       'Orbit-Sequence': 'CLIENT.LANE.SEQUENCE; repeated writes with it return their first results',
       ...deadlineHelp,
     },
-    body: rawBody,
+    body: rawBody as never,
+    unpack: (body) => unpack(router, body),
     reply: 'bytes',
-    async handle(request) {
-      const { caller, query } = request
-      const operations = unpack(router, request.body)
+    handle(request) {
+      const { caller, query, body: operations } = request
       if (operations.some((operation) => operation.idempotencyKey !== undefined))
-        return await writeWithReceipts(router, request, operations)
+        return writeWithReceipts(router, request, operations)
       const batch = new PackedBatch(caller, operations, (operation) => admitMember(caller, operation, maySpan))
       const writes = batch.admitted
       const lane = laneOf(request)
-      // The client may send a refused write again, so no later write may follow this request yet.
-      const name = batch.isWhole ? request.headers[sequenceHeader] : undefined
-      const order = orderOf(request, name, query.after === undefined ? undefined : [query.after])
-      const outcomes = await withSession(router, request, (session) => session.writeGroup(writes, lane, order))
-      return batch.reply(outcomes.map((outcome, at) => writeResultOf(writes[at]!, outcome)))
+      // A name is scoped to the user. The client may send a refused write again, so no later write may follow this request yet.
+      const name = lane && batch.isWhole ? `${caller.user.name} ${query.sequence}` : undefined
+      const after = query.after === undefined ? undefined : [`${caller.user.name} ${query.after}`]
+      const order = (name ?? after) === undefined ? undefined : { name, after }
+      const session = sessionOf(router, request)
+      return session.writeGroup(writes, lane, order).then((outcomes) => {
+        noteToken(request, session)
+        return batch.reply(outcomes.map((outcome, at) => writeResultOf(writes[at]!, outcome)))
+      })
     },
   })
 }
@@ -232,12 +258,14 @@ function admitKeyWrite(caller: Caller, operation: IndexedOperation): KeyWrite {
 type Mutable<Type> = { -readonly [Name in keyof Type]: Type[Name] }
 
 /** A lane is scoped to the user, whose name cannot contain a space. */
-function laneOf(request: CallRequest): Lane | undefined {
-  const header = request.headers[sequenceHeader]
-  if (header === undefined) return undefined
-  const [, lane, sequence] = /^([\w-]{1,64}\.\d{1,9})\.(\d{1,15})$/.exec(String(header)) ?? []
-  if (lane === undefined) throw httpErrors.bad_request({ problem: 'Orbit-Sequence must be CLIENT.LANE.SEQUENCE' })
-  return { key: `${request.caller.user.name} ${lane}`, sequence: Number(sequence), ...retentionOf(request) }
+function laneOf(request: ApiRequest<WriteQuery>): Lane | undefined {
+  const { sequence } = request.query
+  if (sequence === undefined) return undefined
+  if (!/^[\w-]{1,64}\.\d{1,9}\.\d{1,15}$/.test(sequence))
+    throw httpErrors.bad_request({ problem: 'Orbit-Sequence must be CLIENT.LANE.SEQUENCE' })
+  const dot = sequence.lastIndexOf('.')
+  const key = `${request.caller.user.name} ${sequence.slice(0, dot)}`
+  return { key, sequence: Number(sequence.slice(dot + 1)), ...retentionOf(request) }
 }
 
 function writeResultOf(write: GroupMember, outcome: Outcome): PackedResult {

@@ -26,7 +26,7 @@ import {
 } from './common.ts'
 import { cursorOfKey, readPage } from './cursors.ts'
 import { authorizeIndex, indexName } from './indexes.ts'
-import { failureOf, PackedBatch, unpack } from './unpacking.ts'
+import { failureOf, PackedBatch, readQueryOf, unpack } from './unpacking.ts'
 
 const pageEntriesMax = 10_000
 const pageQuery = { limit: v.optional(queryInteger(1, pageEntriesMax), '100'), cursor: v.optional(v.string()) }
@@ -109,6 +109,7 @@ function packedScanRoute(router: Router): Route {
     name: 'packedScan',
     summary: 'Read pages of ranges and indexes that are given in binary',
     query,
+    packed: { kinds: ['scan', 'cached-scan'], ofFrame: readQueryOf },
     headers: sessionHeader,
     // `unpack` decodes every body.
     body: rawBody as never,

@@ -6,6 +6,7 @@ import { fromPlainError, type Router } from '@orbitkv/routing'
 import {
   ByteWriter,
   type IndexedOperation,
+  type OperationsHead,
   type PackedOperation,
   type PackedResult,
   readOperations,
@@ -13,7 +14,7 @@ import {
 } from '@orbitkv/wire'
 import type { Caller } from '../access.ts'
 import { type ErrorBody, errorBody, httpErrors } from '../errors.ts'
-import { integer, ttlMsMax } from '../fields.ts'
+import { idempotencyTtlMsMax, integer, timeoutMsMax, ttlMsMax, writeQuery } from '../fields.ts'
 import { validate } from '../input.ts'
 import { isTuple } from './indexes.ts'
 
@@ -25,6 +26,19 @@ export function unpack(router: Router, body: Uint8Array): IndexedOperation[] {
   // A message to another thread copies the whole buffer under each view, which for a small body is Node's pool.
   const needsCopy = router.slots.shards.length > 1 && body.buffer.byteLength > 2 * body.length
   return readOperations(needsCopy ? new Uint8Array(body) : body)
+}
+
+/** The options of a frame that reads. */
+export function readQueryOf(head: OperationsHead): { readonly timeout: number; readonly ifCached: true | undefined } {
+  checkDurations(head)
+  return { timeout: head.timeout, ifCached: head.kind === 'cached-read' || head.kind === 'cached-scan' || undefined }
+}
+
+/** Refuses what the schema of a query refuses, and with its words. */
+export function checkDurations({ kind, timeout, idempotencyTtl }: OperationsHead): void {
+  if (timeout < 1 || timeout > timeoutMsMax) validate(writeQuery.timeout, `${timeout}`, 'query.timeout')
+  if (kind === 'write' && (idempotencyTtl < 1 || idempotencyTtl > idempotencyTtlMsMax))
+    validate(writeQuery.idempotencyTtl, `${idempotencyTtl}`, 'query.idempotencyTtl')
 }
 
 export function checkTtl({ ttl }: PackedOperation): void {
@@ -48,7 +62,7 @@ export function toMutation(operation: PackedOperation): Mutation {
 export class PackedBatch<Admitted> {
   readonly admitted: Admitted[] = []
   /** The results of refused operations, by their position in the request. */
-  readonly #refusals = new Map<number, PackedResult>()
+  #refusals: Map<number, PackedResult> | undefined
   readonly #onError: ReturnType<Caller['noteBatch']>
 
   constructor(
@@ -61,13 +75,14 @@ export class PackedBatch<Admitted> {
       try {
         // The client sends a refused write again, so no later one may be admitted before it.
         if (limited !== undefined) {
-          this.#refusals.set(position, limited)
+          this.#refusals!.set(position, limited)
           continue
         }
         // The request itself counted as one operation.
         if (position > 0) caller.admit()
         this.admitted.push(admit(operations[position]))
       } catch (refusal) {
+        this.#refusals ??= new Map()
         this.#refusals.set(position, refusalOf(refusal))
         if (hasCode(refusal, 'http.rate_limited')) limited = this.#refusals.get(position)
       }
@@ -76,12 +91,13 @@ export class PackedBatch<Admitted> {
   }
 
   get isWhole(): boolean {
-    return this.#refusals.size === 0
+    return this.#refusals === undefined
   }
 
   /** Encodes the reply, from the results of the admitted operations. */
   reply(results: PackedResult[]): { bytes: Uint8Array } {
-    for (const [position, refusal] of this.#refusals) results.splice(position, 0, refusal)
+    if (this.#refusals !== undefined)
+      for (const [position, refusal] of this.#refusals) results.splice(position, 0, refusal)
     let bytes = results.length * resultBytes
     for (const result of results) {
       if (typeof result !== 'object') continue
