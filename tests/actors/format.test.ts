@@ -1,5 +1,5 @@
 /**
- * The golden stores of formats 1 to 5 (docs/formats/actors-v4.md and actors-v5.md): every kind of record still means what it did.
+ * The golden stores of formats 1 to 6 (docs/formats/actors-v4.md to actors-v6.md): every kind of record still means what it did.
  */
 
 import assert from 'node:assert/strict'
@@ -9,7 +9,7 @@ import { test } from 'node:test'
 import { day } from '@orbitkv/base'
 import { copyValue, putChange } from '@orbitkv/engine'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
-import { openActors, runsOf } from 'orbitkv/actors'
+import { defineActor, openActors, runsOf } from 'orbitkv/actors'
 import { root, temporaryFolder } from '../support/files.ts'
 import { eventually } from '../support/wait.ts'
 import { Golden, goldenTime } from './golden.ts'
@@ -20,6 +20,7 @@ import { Courier, Parcel } from './golden-v5.ts'
 import { bank, Cart, Till } from './golden-v5-cancellations.ts'
 import { Desk } from './golden-v5-queue.ts'
 import { optionsByRules, workerOf } from './golden-v5-rules.ts'
+import { Shipment } from './golden-v6.ts'
 import { Counter, take } from './harness.ts'
 
 function copyOfFixture(t: Parameters<typeof temporaryFolder>[0], name = 'actors-v1'): string {
@@ -178,4 +179,33 @@ test('the queued children and the failed runs of format 5 heed cancellations and
     ['done', 'cancelled', 'done', 'cancelled'],
   )
   assert.deepEqual((await actors.inspect(Till, 'a')).state, { charged: ['queued'] })
+})
+
+test('the golden store of format 6 opens whole, with its successor, its stand-in and the message of a child', async (t) => {
+  const clock = new SimulatedClock(goldenTime + 1000)
+  const actors = await openActors(copyOfFixture(t, 'actors-v6'), { actors: [Shipment], store: { clock } })
+  t.after(() => actors.close())
+  await eventually(async () => {
+    clock.stepWall(day / 24)
+    await clock.advanceAwaiting(1000)
+    const { running, waiting } = await runsOf(actors).count()
+    return running + waiting === 0
+  })
+  const log = [1, 2].map((time) => [7, time])
+  assert.deepEqual(await actors.call('shipment', 'a', 'read'), { log })
+  assert.deepEqual(await actors.call('shipment', 'parent', 'read'), {
+    log: ['shipped', 'delivered'],
+    coupon: 'WELCOME',
+  })
+})
+
+test('a state without a record of its properties gets none back', async (t) => {
+  const Renewed = defineActor({ ...Counter, state: () => ({ n: 0, coupon: 'WELCOME' }) })
+  const actors = await openActors(copyOfFixture(t), {
+    actors: [Renewed],
+    store: { clock: new SimulatedClock(goldenTime) },
+  })
+  t.after(() => actors.close())
+  for (const _ of [1, 2]) await actors.call('counter', 'a', 'add', [1])
+  assert.deepEqual((await actors.inspect('counter', 'a')).state, { n: 4 })
 })

@@ -236,3 +236,19 @@ test('a test of the application can wait while calls and reminders are queued be
   await Promise.all([assert.rejects(actors.get(Desk, 'a').serve(), { code: 'actors.busy' }), actors.advance(3 * day)])
   assert.deepEqual((await actors.inspect(Desk, 'a')).state, { served: 2 })
 })
+
+test('the methods of the account wait for days without keeping other calls out', async (t) => {
+  const actors = await open(t, 'account.ts')
+  const call = (method: string, ...args: unknown[]) => actors.call('account', 'a', method, args)
+  const log: unknown[] = []
+  let tries = 0
+  services.mail = (text: string) => log.push(text)
+  services.book = () => ++tries === 3 || assert.fail('declined')
+  for (const method of ['collect', 'upgrade']) call(method).catch(() => {})
+  for (const text of ['one', 'two']) await actors.advance(1000).then(() => call('schedule', text))
+  await actors.call('review', 'a', 'decide', [true])
+  await actors.advance(1000)
+  assert.deepEqual((await actors.inspect('account', 'a')).state, { status: 'upgraded' })
+  await actors.advance(4 * day)
+  assert.deepEqual([log, tries, actors.errors], [['one', 'two'], 3, []])
+})

@@ -13,22 +13,21 @@ import {
   type ActorType,
   actorOptionNames,
   argumentErrors,
+  bodyOf,
   type Credentials,
   checkId,
   checkOutputFrom,
   checkPosition,
   type DeadLetterName,
   type DeadLetters,
-  decodeValue,
-  encodeArguments,
-  encodeValue,
   type FoundRun,
+  givenOf,
+  idsIn,
   type ListOptions,
   type OnOutput,
   type OutputInfo,
   obtainCredentials,
   type PublicReference,
-  packBytes,
   proxyTo,
   type QueryPage,
   type RunFinder,
@@ -152,10 +151,10 @@ class RemoteActors implements ActorsWithRuns {
       method: 'POST',
       path: `${actorPath}/${encodePathSegment(method, 'method')}${onOutput === undefined ? '' : '/stream'}`,
       key: id,
-      query: retentionOf(options),
+      query: { idempotencyTtl: options.idempotencyTtl },
       ...sender,
       firstHeaders: idempotencyKey === undefined ? automaticKeyHeaders : undefined,
-      body: bodyOf(args),
+      body: argumentsOf(args),
     } as const
     signal?.throwIfAborted()
     try {
@@ -172,13 +171,18 @@ class RemoteActors implements ActorsWithRuns {
 
   async delete(type: TypeArgument, id: string, options?: ActorCallOptions): Promise<boolean> {
     this.#check(options, 'a call of an actor')
-    const call = { method: 'DELETE', path: pathOf(type, id), key: id, query: retentionOf(options) } as const
+    const call = {
+      method: 'DELETE',
+      path: pathOf(type, id),
+      key: id,
+      query: { idempotencyTtl: options?.idempotencyTtl },
+    } as const
     return (await this.#api.write<{ deleted: boolean }>(call, { ...options, onOutput: undefined })).deleted
   }
 
   async query(type: TypeArgument, options: ViewQueryOptions = {}): Promise<QueryPage<never>> {
     this.#check(options, 'actors.query')
-    const body = { ...options, ...bodyOf(options.args ?? []), at: timeOf(options.at) }
+    const body = { ...options, ids: idsIn(options), ...argumentsOf(options.args ?? []), at: timeOf(options.at) }
     return unpackBytes(
       await this.#api.call<QueryPage<never>>({ method: 'POST', path: `/v1/actors/${typeNameOf(type)}`, body }),
     )
@@ -344,10 +348,6 @@ function callerOf(credentials: Credentials | undefined, { headers, obtainHeaders
   return callerOfFunction.get(credentials)!
 }
 
-function retentionOf({ idempotencyTtl }: ActorCallOptions<never> = {}): { idempotencyTtl?: number } {
-  return idempotencyTtl === undefined ? {} : { idempotencyTtl }
-}
-
 function remoteDeadLetters(api: Api, check: Check): DeadLetters {
   const settle = async (method: 'POST' | 'DELETE', { type, actor, id }: DeadLetterName): Promise<boolean> => {
     const path = `${pathOf(type, actor, 'dead-letters')}/${encodePathSegment(id, 'id')}${method === 'POST' ? '/resend' : ''}`
@@ -380,8 +380,8 @@ function remoteRuns(api: Api, check: Check): RunFinder {
       unpackBytes(await api.call<{ run?: FoundRun }>({ method: 'GET', path: `${runPath(run)}/latest`, key: run.actor }))
         .run,
     get: async (run) => (await api.call<{ run?: RunInfo }>({ method: 'GET', path: runPath(run), key: run.actor })).run,
-    signal: async (run, name, value) =>
-      change(run, 'signal', packBytes({ name, value: decodeValue(encodeValue(value, 'a signal')) })),
+    signal: async (run, name, ...value) =>
+      change(run, 'signal', { name, ...bodyOf({ value: !value.length || value[0] }, 'a signal') }),
     cancel: (run) => change(run, 'cancel'),
     retry: (run, options) => change(run, options?.force === true ? 'force-retry' : 'retry'),
   }
@@ -399,7 +399,6 @@ function pathOf(type: TypeArgument, id: string, root = 'actors'): string {
   return `/v1/${root}/${typeNameOf(type)}/${encodePathSegment(checkId(id))}`
 }
 
-/** Validates arguments as the server does, and copies them so that the caller cannot change them between retries. */
-function bodyOf(args: readonly unknown[]): object {
-  return packBytes({ args: decodeValue(encodeArguments(args)) })
+function argumentsOf(args: readonly unknown[]): object {
+  return bodyOf({ args: givenOf(args) }, 'the argument list')
 }

@@ -2,7 +2,7 @@
 
 export * from './call.ts'
 export { Channel, type ChannelMessage, type ChannelOptions } from './channel.ts'
-export { clusterVersionMax, clusterVersionMin } from './cluster-version.ts'
+export { clusterVersionMax, clusterVersionMin, clusterVersions } from './cluster-version.ts'
 export { deadlineRefusal, type Retention, recordExpiry } from './deadline.ts'
 export { fromPlainError, type PlainError, routingErrors, toPlainError } from './errors.ts'
 export { type Arrival, Intake, type IntakeEntry } from './intake.ts'

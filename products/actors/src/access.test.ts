@@ -146,14 +146,14 @@ test('with errors: public, callers see only a PublicError, with its data', async
     onConnect: () => Promise.reject(full()),
     methods: {
       slip: () => assert.fail('secret'),
-      date: () => ({ secret: new Date() }),
+      url: () => ({ secret: new URL('http://127.0.0.1') }),
       join: () => Promise.reject(full()),
     },
   })
   const actors = await new World(t).open([Shy])
   const shy = actors.get(Shy, 'a', { idempotencyKey: 'k' })
   const refused = ['forged', 'eve'].map((name) => actors.subscribe(Shy, 'a', as(name)).ready)
-  const attempts = [shy.slip(), shy.slip(), actors.get(Shy, 'a').date(), ...refused]
+  const attempts = [shy.slip(), shy.slip(), actors.get(Shy, 'a').url(), ...refused]
   const errors = await Promise.all(attempts.map((attempt) => attempt.catch((error) => error)))
   assert.deepEqual(
     errors.map(({ code }) => code.slice('actors.'.length)),

@@ -7,7 +7,15 @@ import type { Router } from '@orbitkv/routing'
 import { actorErrors } from './api/errors.ts'
 import { checkId, checkInteger, typeNameOf } from './api/reference.ts'
 import { runStatuses } from './api/run-finder.ts'
-import type { DeadLetter, RunFilter, RunListOptions, RunPage, RunStatus } from './api/types.ts'
+import type {
+  DeadLetterOptions,
+  DeadLetterPage,
+  RunFilter,
+  RunListOptions,
+  RunPage,
+  RunStatus,
+  StoredDeadLetter,
+} from './api/types.ts'
 import {
   type ActorName,
   type ActorRequest,
@@ -20,30 +28,11 @@ import {
 } from './protocol.ts'
 import { callActor } from './runtime/environment.ts'
 
-export interface DeadLetterFilter {
-  readonly type?: string | undefined
-  /** Lists only this actor's letters. Requires `type`. */
-  readonly id?: string | undefined
-  /** The most letters in a page. Default: 100. */
-  readonly limit?: number | undefined
-  /** The cursor of the previous page. */
-  readonly cursor?: string | undefined
-}
-
-/**
- * A page of dead letters, grouped by actor and oldest first for each. More may follow whenever `cursor` is present,
- * even if the page is short or empty.
- */
-export interface DeadLetterList {
-  readonly letters: (DeadLetter & { readonly type: string; readonly actor: string })[]
-  readonly cursor?: string | undefined
-}
-
 type CallShard = <Value>(request: ActorRequest) => Promise<Value>
 
 const pageItemsMax = 1000
 
-export async function listDeadLetters(router: Router, filter: DeadLetterFilter = {}): Promise<DeadLetterList> {
+export async function listDeadLetters(router: Router, filter: DeadLetterOptions = {}): Promise<DeadLetterPage> {
   const { type, id, cursor, limit = 100 } = filter
   if (id !== undefined && type === undefined)
     throw actorErrors.bad_argument({ name: 'id', expected: 'given with a type' })
@@ -55,7 +44,7 @@ export async function listDeadLetters(router: Router, filter: DeadLetterFilter =
     limit: checkInteger(limit, 'limit', 1, pageItemsMax),
   } as const
   const pages = await onEveryShard(router, (call) => call<LettersReply>(request))
-  const { items, ...rest } = mergePages<DeadLetterList['letters'][number]>(pages, limit)
+  const { items, ...rest } = mergePages<StoredDeadLetter>(pages, limit)
   return { letters: items, ...rest }
 }
 

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { decodeValue, defineActor, TerminalError, unpackBytes } from './api/index.ts'
-import { encodeValue } from './api/json.ts'
+import { defineActor, TerminalError, unpackBody } from './api/index.ts'
+import { decodeValue, encodeValue } from './api/json.ts'
 import { take, World } from './world-suite.ts'
 
 const Box = defineActor({
@@ -40,7 +40,7 @@ test('the text of a value with bytes is that of the format page, and look-alikes
   }
   assert.equal(JSON.parse(encodeValue(large, '').slice(1)).value, Buffer.from(large).toString('base64'))
   for (const path of [[], ['args', 1], ['args', 2], ['args', 0, 0], ['args', 'constructor', 'name']]) {
-    assert.throws(() => unpackBytes({ args: ['AP8K', '%'], bytes: [path] }), { code: 'actors.bad_argument' })
+    assert.throws(() => unpackBody({ args: ['AP8K', '%'], bytes: [path] }), { code: 'actors.bad_argument' })
   }
 })
 

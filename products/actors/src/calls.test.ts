@@ -39,7 +39,7 @@ test('a call that fails in any way changes nothing', async (t) => {
     ['method_failed', thrower(Object.create(null))],
     ['method_failed', () => Promise.reject(undefined)],
     ...unstorable.map((value): [string, Script] => ['not_json', (ctx) => void Object.assign(ctx.state, { value })]),
-    ['not_json', () => new Set()],
+    ['not_json', () => new WeakSet()],
     ['too_large', (ctx) => void Object.assign(ctx.state, { value: 'é'.repeat(500_000) })],
     ['too_large', (ctx) => Array.from({ length: 1000 }, () => ctx.emit('e'))],
     ['invalid', (ctx) => void Object.assign(ctx.state, { n: -1 })],

@@ -69,6 +69,8 @@ export interface Instance {
 export interface StoredState {
   readonly version: number
   readonly text: string
+  /** The properties that it has been given, and that calls have removed. A state of an earlier release has no such record. */
+  readonly removed?: readonly string[] | undefined
 }
 
 /**
@@ -92,10 +94,12 @@ export interface TurnStart {
    * Present if the turn is shared only on trial. The method passes if it only signals or cancels runs. If it does nothing:
    * - `call`: it passes.
    * - `read`: it passes if it looks like a read, since an earlier call is waiting.
-   * - `signal`: it passes only if it has returned a promise.
+   * - `signal`: it does not pass.
    * - `ordered`: it does not pass, since an earlier call of its own caller is waiting.
    */
   readonly trial?: 'call' | 'read' | 'signal' | 'ordered' | undefined
+  /** Some node of the cluster cannot read format 6 yet. */
+  readonly isFormat5?: true | undefined
   /** Present for a message or reminder. */
   readonly draws?: Draws | undefined
 }
@@ -140,6 +144,10 @@ export interface TurnResult {
   readonly result: string
   /** Present if the state must be stored. */
   readonly state?: string | undefined
+  /** The properties of the initial state that `state` lacks. */
+  readonly removed?: readonly string[] | undefined
+  /** The method is not declared async, and has returned a promise. */
+  readonly isPromised?: true | undefined
   readonly effects?: Effects | undefined
   readonly deletesActor: boolean
   /** Describes the work that the method has left unfinished, or whose failure it has not seen. */
@@ -199,6 +207,8 @@ export interface EmittedEvent {
 
 /** Read access to the stored keys (`ctx.keys`) of the actors of one type. */
 export interface KeySource {
+  /** A replay repeats what was accepted when it was recorded, so its options are not checked. */
+  readonly isReplaying?: boolean
   /** Returns an empty string if the key does not exist. */
   getKey(id: string, key: string): string
   listKeys(id: string, range: KeyRange): KeyEntry[]

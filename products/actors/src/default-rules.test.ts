@@ -104,8 +104,9 @@ test('a stored state gets the properties that a deploy adds', async (t) => {
     methods: { read: (ctx) => ({ ...ctx.state }), lift: (ctx) => Reflect.deleteProperty(ctx.state, 'limit') },
   })
   const limited = (await world.open([Limited])).get(Limited, 'a')
-  await assert.rejects(limited.lift(), /property limit.*set it to null/)
   assert.deepEqual(await limited.read(), { n: 5, limit: 100 })
+  await limited.lift()
+  assert.deepEqual(await limited.read(), { n: 5 })
 })
 
 test('a parent keeps what it has noted about finished children, and its cancellation reaches the present one', async (t) => {

@@ -1,6 +1,7 @@
 /** Converts exceptions from user code to coded errors, preserving their stack traces. */
 
 import { messageOf, OrbitError } from '@orbitkv/base'
+import type { PlainError } from '@orbitkv/routing'
 import { actorErrors } from './api/errors.ts'
 import { type ActorName, labelOf } from './protocol.ts'
 
@@ -73,6 +74,11 @@ export function asMethodError(error: OrbitError): OrbitError {
   return Object.assign(error, { details: { ...error.details, inMethod: true } })
 }
 
+/** Whether a method has refused its caller with a `PublicError`. */
+export function isPublic({ code, details }: Pick<PlainError, 'code' | 'details'>): boolean {
+  return code === 'actors.method_failed' && details?.publicData !== undefined
+}
+
 /** Marks a failure as one that no further attempt can fix. */
 export function asTerminal(failure: OrbitError): OrbitError {
   return Object.assign(failure, { details: { ...failure.details, terminal: true } })
@@ -98,6 +104,7 @@ export function publicFailureOf(error: unknown, actor: ActorName, method: string
   const own = { actor: labelOf(actor), method }
   const hidden = { ...own, reason: 'the reason is not public' }
   if (name === 'not_running') return actorErrors.not_running(hidden)
+  if (name === 'busy') return actorErrors.busy({ ...error.details, ...hidden })
   const isAboutRequest = aboutRequest.includes(name) || (name === 'invalid' && String(what).endsWith(` of ${method}`))
   if (publicData === undefined && error.retry === 'no' && !isAboutRequest) {
     return actorErrors[name === 'unauthenticated' || name === 'forbidden' ? name : 'method_failed'](hidden)

@@ -13,7 +13,7 @@ import {
   storedTypes,
 } from './admin.ts'
 import { actorErrors } from './api/errors.ts'
-import { decodeValue, encodeArguments, encodeValue } from './api/json.ts'
+import { decodeValue, encodeArguments, encodeSignal } from './api/json.ts'
 import { actorLimits } from './api/limits.ts'
 import {
   checkId,
@@ -21,6 +21,7 @@ import {
   checkOutputFrom,
   checkPrefix,
   credentialsOf,
+  idsIn,
   obtainCredentials,
   proxyTo,
   timeOf,
@@ -156,11 +157,7 @@ export class ActorGateway implements ActorsWithRuns {
     this.#code = code
     this.#feeds = new Feeds(router, clock)
     this.deadLetters = {
-      list: async ({ type, ...filter } = {}) =>
-        listDeadLetters(this.#openRouter(), {
-          ...checked(filter, 'deadLetters.list'),
-          type: type === undefined ? type : typeNameOf(type),
-        }),
+      list: async (filter) => listDeadLetters(this.#openRouter(), checked(filter, 'deadLetters.list')),
       resend: async ({ type, actor, id }) => resendDeadLetter(this.#openRouter(), { type, id: actor }, id),
       drop: async ({ type, actor, id }) => dropDeadLetter(this.#openRouter(), { type, id: actor }, id),
     }
@@ -172,7 +169,8 @@ export class ActorGateway implements ActorsWithRuns {
         const found = await this.manageRun<FoundRun | undefined>(run, 'find')
         return found && { ...found, result: decodeValue(found.result as string) }
       },
-      signal: async (run, name, value) => this.manageRun(run, { name, value }),
+      signal: async (run, name, ...value) =>
+        this.manageRun(run, value.length > 0 ? { name, value: value[0] } : { name }),
       cancel: (run) => this.manageRun(run, 'cancel'),
       retry: (run, options) => this.manageRun(run, 'retry', undefined, options?.force),
     }
@@ -190,7 +188,7 @@ export class ActorGateway implements ActorsWithRuns {
         ? given
         : {
             name: checkId(given.name, 'the name of a signal'),
-            value: encodeValue(given.value === undefined || given.value, 'a signal'),
+            value: encodeSignal('value' in given ? given.value : true),
           }
     const idempotency = this.#idempotencyOf(options)
     const request = {
@@ -283,10 +281,13 @@ export class ActorGateway implements ActorsWithRuns {
   }
 
   async query(type: TypeArgument, options: ViewQueryOptions = {}): Promise<QueryPage<never>> {
-    const { view, args = [], at, ids } = checked(options, 'actors.query')
+    const { view, args = [], at } = checked(options, 'actors.query')
     const request = { ...this.#pageRequest('query', type, options), args: encodeArguments(args), time: timeOf(at) }
     if (view !== undefined) this.#code.get(request.type).assertView(String(view))
-    const { rows, last } = await this.#page({ ...request, view: view === undefined ? view : String(view) }, ids)
+    const { rows, last } = await this.#page(
+      { ...request, view: view === undefined ? view : String(view) },
+      idsIn(options),
+    )
     return { actors: rows.map(([id, text]) => ({ id, value: decodeValue(text) as never })), cursor: last }
   }
 

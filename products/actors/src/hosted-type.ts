@@ -3,6 +3,7 @@
 import { isAsyncFunction } from 'node:util/types'
 import { backoffMs, day, minute, second } from '@orbitkv/base'
 import { actorErrors } from './api/errors.ts'
+import { decodeValue, packValue } from './api/json.ts'
 import { actorLimits } from './api/limits.ts'
 import type { ActorDefinition, TypeInfo } from './api/types.ts'
 
@@ -86,6 +87,8 @@ export class HostedType {
   readonly timeoutMs: number
   readonly internal: boolean | readonly string[]
   readonly #methods: ReadonlySet<string>
+  /** By method that is not declared async: whether it has returned a promise each time, as a wrapped async one does. */
+  readonly #alwaysPromises = new Map<string, boolean>()
 
   constructor(manifest: TypeManifest) {
     this.manifest = manifest
@@ -143,6 +146,15 @@ export class HostedType {
     return this.manifest.synchronous.includes(method)
   }
 
+  /** Whether a call of it gets a trial while a run holds the actor. */
+  mayPass(method: string): boolean {
+    return this.isSynchronous(method) && !this.#alwaysPromises.get(method)
+  }
+
+  onReturned(method: string, isPromised = false): void {
+    if (this.#alwaysPromises.get(method) !== false) this.#alwaysPromises.set(method, isPromised)
+  }
+
   /** Whether a call of this method passes `authenticate` and `authorize`. */
   isGuarded(method: string | undefined): boolean {
     return method !== requestMethod || this.manifest.webhooks === 'authenticated'
@@ -174,8 +186,8 @@ export class HostedType {
   /** The part of a caller that stays the same when its credentials are renewed. Both are JSON text. */
   identify(caller: string | undefined): string | undefined {
     const { callerId } = this.manifest
-    const id = caller && callerId !== undefined ? JSON.parse(caller)?.[callerId] : undefined
-    return id === undefined || id === null ? caller : JSON.stringify({ [callerId!]: id })
+    const id = caller && callerId !== undefined ? Object(decodeValue(caller))[callerId] : undefined
+    return id === undefined || id === null ? caller : packValue({ [callerId!]: id })
   }
 
   #unknown(kind: string, name: string): Error {

@@ -1,4 +1,4 @@
-/** A method gets a warning exactly if its result as a run differs from its result as plain JavaScript. */
+/** A run gets a warning and fails if a replay would use a lost variable, and otherwise does what plain JavaScript does. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -45,12 +45,12 @@ for (const [index, [before, after]] of [...lossy, ...sound].entries()) {
     const type = defineActor({ name: `type${index}`, state, methods: { run } })
     const world = new World(t)
     await world.open([type])
-    const result = world.actors.get(type, 'a').run()
+    const result = world.actors.get(type, 'a').run().catch(String)
     await world.pass(500)
     const found = JSON.stringify([await result, (await world.actors.inspect(type, 'a')).state])
 
-    assert.equal(found !== expected, isLossy, found)
-    assert.deepEqual(await findLostVariables(String(run)), isLossy ? ['x'] : [])
+    if (isLossy) assert.match(found, /a replay skips step a, which changes the variable x/)
+    else assert.equal(found, expected)
     await new Promise(setImmediate)
     assert.deepEqual(
       warnings.mock.calls.map((call) => /in (.*) changes the variable x/.exec(String(call.arguments[0]))?.[1]),
@@ -59,6 +59,6 @@ for (const [index, [before, after]] of [...lossy, ...sound].entries()) {
   })
 }
 
-test('a source that cannot be parsed gives no warning', async () => {
-  assert.deepEqual(await findLostVariables('function let() { [native code] }'), [])
+test('a source that cannot be parsed gives no warning', () => {
+  assert.deepEqual(findLostVariables('function let() { [native code] }'), [])
 })

@@ -126,6 +126,8 @@ export interface Message {
   readonly sequence: number
   readonly method: string
   readonly args: string
+  /** The token of the parent that waits for its sender, and so lets it in. */
+  readonly holders?: readonly string[] | undefined
   /** When the message was sent. */
   readonly time: number
 }

@@ -30,7 +30,7 @@ test('the signals that a run leaves are reported, and a later run with its id do
   await start((ctx) => ctx.sleep(100))
   await runs().signal(job, 'approval')
   await world.pass(200)
-  assert.match(String(world.errors), /run job of s\/a ended without taking 1 of its signals: approval/)
+  assert.match(String(world.errors), /run job of s\/a ended without taking its signal approval/)
   assert.equal(world.actors.store.owner.count(keyspaces.signals), 0)
   await start((ctx) => ctx.waitFor('approval'))
   assert.equal(await outcome(), 'waiting')
@@ -39,7 +39,7 @@ test('the signals that a run leaves are reported, and a later run with its id do
 test('a step that runs at most once is not started again after an outage has stopped it', async (t) => {
   const { start, outcome } = await runWorld(t)
   let starts = 0
-  const pay = () => Promise.reject(actorErrors.busy({ actor: 'bank', timeoutMs: ++starts }))
+  const pay = () => Promise.reject(actorErrors.busy({ actor: 'bank', timeoutMs: ++starts, reason: '' }))
   await start((ctx) => ctx.step('pay', pay, { once: true }).catch((error) => error.details.isInDoubt))
   assert.deepEqual([await outcome(2000), starts], [true, 1])
 })
@@ -126,8 +126,8 @@ test('a retry repeats the read that made a run fail, and no call that took effec
 test('a step whose result cannot be stored is not repeated by a retry', async (t) => {
   const { start, runs, outcome } = await runWorld(t)
   let mails = 0
-  await start((ctx) => ctx.step('mail', () => new Response(`${++mails}`)).then(String))
-  assert.match(String(await outcome()), /instance of Response; its work is done, so a retry/)
+  await start((ctx) => ctx.step('mail', () => `${++mails}`.repeat(1_000_000)).then(String))
+  assert.match(String(await outcome()), /1000000 bytes; its work is done, so a retry/)
   await runs().retry(job)
   assert.deepEqual([await outcome(), mails], ['undefined', 1])
 })

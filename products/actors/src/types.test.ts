@@ -56,8 +56,8 @@ test('declared events, reminders and output are checked, and the caller has the 
   assert.equal(Room.name satisfies 'room', 'room')
   // @ts-expect-error: the reminder has no method
   defineActor({ name: 'a', state: () => 0, types: {} as { reminders: { sweep: [] } }, methods: {} })
-  // @ts-expect-error: events are JSON
-  defineActor({ name: 'a', state: () => 0, types: {} as { events: { at: Date } }, methods: {} })
+  // @ts-expect-error: events hold no functions
+  defineActor({ name: 'a', state: () => 0, types: {} as { events: { at: () => Date } }, methods: {} })
 })
 
 test('without a codec, only a state that can never be stored is refused', () => {
@@ -86,11 +86,11 @@ test('without a codec, only a state that can never be stored is refused', () => 
 
 test('with a codec, all that might not be stored is refused', () => {
   const state = () => ({ last: null as Date | null, totals: new Map<string, bigint>(), photo: new Uint8Array() })
-  defineActor({ name: 'a', codec: 'superjson', state, methods: { size: (ctx) => ctx.state.totals.size } })
+  defineActor({ name: 'a', codec: 'superjson', state, methods: { last: (ctx) => ctx.state.last } })
   // @ts-expect-error: state.last cannot be stored as JSON
   defineActor({ name: 'a', codec: 'json', state: () => ({ last: null as Date | null }), methods: {} })
   // @ts-expect-error: the result of last cannot be stored as JSON
-  defineActor({ name: 'a', codec: 'superjson', state, methods: { last: (ctx) => ctx.state.last } })
+  defineActor({ name: 'a', codec: 'superjson', state, methods: { last: () => /last/ } })
   // @ts-expect-error: no such codec
   assert.throws(() => defineActor({ name: 'a', codec: 'cbor', state: () => 0, methods: {} }), /json or superjson/)
 })

@@ -6,6 +6,7 @@ import type { Run } from './actor-runs.tsx'
 
 export interface Details {
   readonly running: readonly { method: string; durationMs: number }[]
+  readonly waiting?: readonly { method: string; source: string; reason: string }[]
   readonly runs?: readonly Run[]
   readonly heldBy?: Run['heldBy']
   readonly connectionCount: number
@@ -31,6 +32,11 @@ export function ActorDetails({ details, keys, outbox }: { details: Details; keys
             dateTime(call.endedAt),
           ]),
         ]}
+      />
+      <List
+        title="Waiting"
+        head={['Method', 'Source', 'Reason']}
+        rows={(details.waiting ?? []).map(({ method, source, reason }) => [method, source, reason])}
       />
       <List
         title="Connections"

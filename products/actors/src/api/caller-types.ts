@@ -138,6 +138,8 @@ export interface ActorInfo {
 export interface ActorDetails {
   /** The methods and hooks in progress. Several run only if they are reentrant or shared. */
   readonly running: { readonly method: string; readonly durationMs: number; readonly run?: string }[]
+  /** The calls, messages, reminders and runs that wait for their turn, oldest first. Of each sender's messages, only the first is here. */
+  readonly waiting?: { readonly method: string; readonly source: string; readonly reason: string }[]
   readonly runs?: RunInfo[]
   /** The exclusive method that holds the actor, and its run if it has become one. */
   readonly heldBy?: RunInfo['heldBy']

@@ -6,15 +6,17 @@
  * definition.
  */
 
-import { hasCode, messageOf } from '@orbitkv/base'
+import { hasCode, isBytes, messageOf } from '@orbitkv/base'
 import { toBase64 } from '@orbitkv/bytes/portable'
 import { SuperJSON } from 'superjson'
-import { bytesMarker } from './bytes.ts'
+import { bytesMarker, typesMarker } from './bytes.ts'
 import { actorErrors } from './errors.ts'
-import { assertJson, checkSize, decodeValue, encodeJson, encodeValue } from './json.ts'
+import { assertJson, checkSize, decodeValue, encodeJson, packValue, problemIn } from './json.ts'
+import { isStandIn, namesOf, standIn, standInFor } from './stand-in.ts'
 import type { ActorCodec } from './types.ts'
 
 const marker = '~'
+const copiedDepthMax = 8
 const reservedName = /^(constructor|prototype)_*$/
 const escapedNames = /([{,]"(?:constructor|prototype)_*)_":/g
 const errorProperties = ['code', 'status', 'statusCode']
@@ -35,6 +37,14 @@ for (const instance of [superjson, withBareErrors]) {
     },
     'Uint8Array',
   )
+  instance.registerCustom<object, string[]>(
+    {
+      isApplicable: isStandIn,
+      serialize: (value) => [encodeResult({ ...value }, 'a result'), ...namesOf(value)],
+      deserialize: ([members, ...names]) => standIn(decodeStored(members) as object, names),
+    },
+    'StandIn',
+  )
 }
 
 /** Encodes a value for storage. Throws `actors.not_json` or `actors.too_large`, with `what` describing the value. */
@@ -49,13 +59,24 @@ export function encodeStored(value: unknown, what: string, codec: ActorCodec | u
   return checkSize(isExtended ? marker + stringify(value, what) : JSON.stringify(value), what)
 }
 
+/** Encodes JSON that may hold bytes. */
+export function encodeWithBytes(value: unknown, what: string): string {
+  if (value === undefined) return ''
+  let hasBytes = false
+  assertJson(value, what, (member) => {
+    hasBytes ||= isBytes(member)
+    return isBytes(member) ? [] : undefined
+  })
+  return checkSize(hasBytes ? packValue(value) : JSON.stringify(value), what)
+}
+
 /**
  * Encodes a value that only a run's own code reads again. Besides what either codec stores, it may hold undefined, any number, a URL,
  * and an Error, of which the name, message, cause and `errorProperties` are kept.
  */
 export function encodeResult(value: unknown, what: string): string {
   try {
-    return encodeValue(value, what)
+    return encodeWithBytes(value, what)
   } catch (error) {
     if (!hasCode(error, 'actors.not_json')) throw error
   }
@@ -109,9 +130,23 @@ function dropAbsentProperties(value: unknown): void {
   }
 }
 
+/** Puts a stand-in in the place of each part of a step's result that `encodeResult` refuses. Any other part stays the same object. */
+export function withStandIns(value: unknown, outer: readonly unknown[] = []): unknown {
+  if (isStorable(value)) return value
+  const copyOf = (member: unknown): unknown => withStandIns(member, [...outer, value])
+  if (outer.includes(value) || outer.length === copiedDepthMax) return standInFor(value, () => false)
+  if (Array.isArray(value)) return Array.from(value, copyOf)
+  if (![Object.prototype, null].includes(Object.getPrototypeOf(value))) return standInFor(value, isStorable)
+  return Object.fromEntries(Object.entries(value as object).map(([name, member]) => [name, copyOf(member)]))
+}
+
+function isStorable(value: unknown): boolean {
+  return problemIn(value, 0, resultPartsOf) === undefined
+}
+
 function resultPartsOf(value: unknown): unknown[] | undefined {
   const isLeaf = value === undefined || typeof value === 'number' || value instanceof URL || value instanceof Error
-  return isLeaf ? [] : partsOf(value)
+  return isLeaf || isStandIn(value) ? [] : partsOf(value)
 }
 
 /**
@@ -119,7 +154,7 @@ function resultPartsOf(value: unknown): unknown[] | undefined {
  * bigint a string of digits, and bytes base64.
  */
 export function storedAsJson(text: string): string {
-  if (text[0] === bytesMarker) return JSON.stringify(JSON.parse(text.slice(1)).value)
+  if (text[0] === bytesMarker || text[0] === typesMarker) return JSON.stringify(JSON.parse(text.slice(1)).value)
   return text[0] === marker ? JSON.stringify(JSON.parse(text.slice(1)).json) : text
 }
 

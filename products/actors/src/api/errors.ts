@@ -37,7 +37,7 @@ export const actorErrors = defineErrors('actors', {
     text: 'migration {to} of {actor} returned nothing; the stored state is unchanged; return the new state',
   },
   mailbox_full: { retry: 'later', text: '{max} calls are waiting for {actor}; the call was not run' },
-  busy: { retry: 'later', text: '{actor} stayed busy for {timeoutMs} ms; the call was not run' },
+  busy: { retry: 'later', text: '{actor} stayed busy for {timeoutMs} ms, so the call was not run: {reason}' },
   out_of_order: { retry: 'later', text: 'an earlier call of this caller to {actor} has not run; the call was not run' },
   outbox_full: { retry: 'later', text: '{actor} has {max} undelivered messages; nothing was changed' },
   overloaded: { retry: 'later', text: 'the shard has reached its limit of {max} {what}; the request was not run' },
@@ -52,11 +52,15 @@ export const actorErrors = defineErrors('actors', {
     retry: 'no',
     text: 'run {run} of {actor} recorded {recorded}, but its code now reaches {found}; deploy code with the same steps, and retry the run',
   },
+  lost_variable: {
+    retry: 'no',
+    text: 'run {run} of {actor} cannot go on, since a replay skips step {step}, which changes the variable {name}; return the value from the step instead, and start the run anew',
+  },
   entangled_steps: {
     retry: 'no',
     text: 'step {step} of {actor} made changes and then failed beside other steps, so the changes of all were discarded; make changes after the step, and retry the run: {reason}',
   },
-  signals_dropped: { retry: 'no', text: 'run {run} of {actor} ended without taking {count} of its signals: {names}' },
+  signals_dropped: { retry: 'no', text: 'run {run} of {actor} ended without taking its signal {name}' },
   call_in_doubt: {
     retry: 'no',
     text: 'run {run} of {actor} was interrupted after {call}, and would now repeat it with other arguments; check whether it took effect, then cancel the run, or retry it to make the new call',

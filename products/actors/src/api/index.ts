@@ -1,10 +1,10 @@
 /** The API for defining and calling actors. Importing it loads no store. */
 
 export { argumentErrors } from './argument-errors.ts'
-export { packBytes, unpackBytes } from './bytes.ts'
+export { packBytes, unpackBody, unpackBytes } from './bytes.ts'
 export { defineActor } from './define.ts'
 export { actorErrors } from './errors.ts'
-export { decodeValue, encodeArguments, encodeValue } from './json.ts'
+export { bodyOf, givenOf } from './json.ts'
 export { actorLimits } from './limits.ts'
 export { actorOptionNames } from './option-names.ts'
 export { PublicError, publicErrorOf } from './public-error.ts'
@@ -13,6 +13,7 @@ export {
   checkOutputFrom,
   checkPosition,
   credentialsOf,
+  idsIn,
   obtainCredentials,
   proxyTo,
   referenceTo,

@@ -1,12 +1,10 @@
 /**
- * Encodes values as JSON text, with an extension for bytes. It rejects values that JSON would silently alter, such as a
- * Date, a Map or NaN.
+ * Encodes values as JSON text, with the extensions of bytes.ts. It rejects values that this would silently alter, such as an instance of a class.
  */
 
-import { isBytes } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes/portable'
 import { argumentErrors } from './argument-errors.ts'
-import { bytesMarker, packBytes, unpackBytes } from './bytes.ts'
+import { bytesMarker, isRecord, packBytes, problemOf, typesMarker, unpackBytes } from './bytes.ts'
 import { valueBytesMax, valueDepthMax } from './value-limits.ts'
 
 const pathStepsMax = 8
@@ -29,21 +27,20 @@ export function encodeJson(value: unknown, what: string): string {
   return checkSize(JSON.stringify(value), what)
 }
 
-/** Like `encodeJson`, but the value may also hold bytes. Spec: docs/formats/actors-v4.md */
+/** Like `encodeJson`, but the value may hold all that `packBytes` carries. Spec: docs/formats/actors-v6.md */
 export function encodeValue(value: unknown, what: string): string {
-  if (value === undefined) return ''
-  let hasBytes = false
-  assertJson(value, what, (member) => {
-    if (!isBytes(member)) return undefined
-    hasBytes = true
-    return []
-  })
-  return checkSize(hasBytes ? packValue(value) : JSON.stringify(value), what)
+  return value === undefined ? '' : checkSize(packValue(value, what), what)
 }
 
-/** Like `encodeValue`, for a value that needs no checks. */
-export function packValue(value: unknown): string {
-  const packed = packBytes({ value })
+/** An empty text is the signal of a child's end, so undefined is spelled out. */
+export function encodeSignal(value: unknown): string {
+  return encodeValue(value, 'a signal') || packValue(value)
+}
+
+/** Without `what`, the value is not checked. */
+export function packValue(value: unknown, what?: string): string {
+  const packed = packBytes({ value }, what)
+  if ('types' in packed) return typesMarker + JSON.stringify(packed)
   return 'bytes' in packed ? bytesMarker + JSON.stringify(packed) : JSON.stringify(value)
 }
 
@@ -61,27 +58,37 @@ export function checkSize(text: string, what: string): string {
   return text
 }
 
+/** Checks the one member of a request's body as the server does, and copies it, so that the caller cannot change it between retries. */
+export function bodyOf(envelope: object, what: string): object {
+  const text = JSON.stringify(packBytes(envelope, what))
+  // The envelope's own name and braces do not count.
+  checkSize(text.slice(10), what)
+  return JSON.parse(text)
+}
+
 export function decodeValue(text: string): unknown {
-  if (text[0] === bytesMarker) return unpackBytes(JSON.parse(text.slice(1))).value
+  if (text[0] === bytesMarker || text[0] === typesMarker) return unpackBytes(JSON.parse(text.slice(1))).value
   return text === '' ? undefined : JSON.parse(text)
 }
 
-/** Encodes a call's arguments as an array. Trailing undefined arguments are omitted, like optional parameters. */
 export function encodeArguments(args: readonly unknown[]): string {
-  if (!Array.isArray(args)) throw argumentErrors.bad_argument({ name: 'args', expected: 'an array' })
-  let count = args.length
-  while (count > 0 && args[count - 1] === undefined) count--
-  return encodeValue(count === args.length ? args : args.slice(0, count), 'the argument list')
+  return encodeValue(givenOf(args), 'the argument list')
 }
 
-function problemIn(value: unknown, depth: number, partsOf: PartsOf | undefined): Problem | undefined {
+/** Trailing undefined arguments are omitted, like optional parameters. */
+export function givenOf(args: readonly unknown[]): readonly unknown[] {
+  if (!Array.isArray(args)) throw argumentErrors.bad_argument({ name: 'args', expected: 'an array' })
+  return args.at(-1) === undefined ? args.slice(0, args.findLastIndex((one) => one !== undefined) + 1) : args
+}
+
+export function problemIn(value: unknown, depth: number, partsOf: PartsOf | undefined): Problem | undefined {
   if (typeof value === 'string' || typeof value === 'boolean' || value === null) return undefined
   if (Number.isFinite(value)) return undefined
   const parts = partsOf?.(value)
   if (parts !== undefined) return problemIn(parts, depth, partsOf)
-  if (typeof value === 'number') return { found: String(value), path: [] }
-  if (typeof value !== 'object') return { found: value === undefined ? 'undefined' : `a ${typeof value}`, path: [] }
-  if (depth === valueDepthMax) return { found: `circular or nested more than ${valueDepthMax} deep`, path: [] }
+  if (typeof value === 'number' || value === undefined) return { found: String(value), path: [] }
+  const isPlain = Array.isArray(value) || isRecord(value)
+  if (!isPlain || depth === valueDepthMax) return { found: problemOf(value, isPlain), path: [] }
   if (Array.isArray(value)) {
     for (let index = 0; index < value.length; index++) {
       const problem = problemIn(value[index], depth + 1, partsOf)
@@ -89,12 +96,7 @@ function problemIn(value: unknown, depth: number, partsOf: PartsOf | undefined):
     }
     return undefined
   }
-  // Accepts plain objects from any realm, such as Jest's sandbox.
-  const prototype: unknown = Object.getPrototypeOf(value)
-  if (prototype !== Object.prototype && prototype !== null && Object.getPrototypeOf(prototype) !== null) {
-    return { found: `an instance of ${value.constructor?.name}`, path: [] }
-  }
-  for (const name in value) {
+  for (const name in value as object) {
     const member = (value as Record<string, unknown>)[name]
     const problem = member === undefined ? undefined : problemIn(member, depth + 1, partsOf)
     if (problem !== undefined) return within(problem, name)

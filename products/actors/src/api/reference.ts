@@ -76,6 +76,12 @@ export function checkId(id: unknown, name = 'an actor id'): string {
   throw argumentErrors.bad_argument({ name, expected: `well-formed text of 1 to ${nameBytesMax} bytes without NUL` })
 }
 
+/** Leaving `ids` out selects every actor, so a list that has gone missing must not pass for that. */
+export function idsIn<Ids>(options: { readonly ids?: Ids }): Ids | undefined {
+  if ('ids' in options && !options.ids) throw argumentErrors.bad_argument({ name: 'ids', expected: 'an array' })
+  return options.ids
+}
+
 export function checkPrefix(prefix: unknown): string {
   return prefix === undefined || prefix === '' ? '' : checkId(prefix, 'prefix')
 }

@@ -11,7 +11,7 @@ type Foreign = symbol | RegExp | PromiseLike<unknown> | ArrayBuffer | ArrayBuffe
 type IsTooDeep<Depth extends unknown[]> = Depth['length'] extends 8 ? true : false
 type IsAny<Value> = 0 extends 1 & Value ? true : false
 
-/** The paths at which the value may hold something that the codec refuses. `bytes` stands for JSON with bytes. */
+/** The paths at which the value may hold something that the codec refuses. */
 export type MaybeUnstorable<Value, Codec, Path extends string, Depth extends unknown[] = []> = true extends
   | IsAny<Value>
   | IsTooDeep<Depth>
@@ -23,9 +23,7 @@ export type MaybeUnstorable<Value, Codec, Path extends string, Depth extends unk
         ? Value extends Iterable<infer Member>
           ? MaybeUnstorable<Member, Codec, Path, [...Depth, 0]>
           : never
-        : [Codec, Value] extends ['bytes', Uint8Array]
-          ? never
-          : Path
+        : Path
       : Value extends Foreign
         ? Path
         : Value extends readonly (infer Member)[]

@@ -291,7 +291,7 @@ export interface ActorDefinition<
    */
   readonly codec?: ActorCodec
   readonly types?: Types
-  /** Validates the state after each change. */
+  /** Validates the state after each change. Its defaults and transformations apply, if their output passes it unchanged. */
   readonly schema?: StandardSchema<unknown>
   /** One schema per argument, by method name. The method receives the schemas' outputs. */
   readonly inputs?: Readonly<Record<string, readonly StandardSchema<unknown>[]>>
@@ -375,7 +375,7 @@ export interface Literals<Name, Internal, Codec> {
 /** Type checks that apply only to definitions with a `codec` or `types`, so that older definitions still compile. */
 export type DefinitionCheck<State, M, Types, Codec> = Refusal<
   | (ActorCodec extends Codec ? never : MaybeUnstorable<State, Codec, 'state'> | UnstorableInMethods<M>)
-  | (DeclaredTypes extends Types ? never : MaybeUnstorable<Types, 'bytes', 'types'>),
+  | (DeclaredTypes extends Types ? never : MaybeUnstorable<Types, 'superjson', 'types'>),
   'cannot be stored as JSON'
 > &
   (Types extends { readonly reminders: infer Reminders }
@@ -396,8 +396,8 @@ export type NoProblem = { readonly checked?: true }
 
 type UnstorableInMethods<M> = {
   [Name in keyof M & string]:
-    | MaybeUnstorable<Arguments<M[Name]>[number], 'bytes', `an argument of ${Name}`>
-    | MaybeUnstorable<Result<M[Name]>, 'bytes', `the result of ${Name}`>
+    | MaybeUnstorable<Arguments<M[Name]>[number], 'superjson', `an argument of ${Name}`>
+    | MaybeUnstorable<Result<M[Name]>, 'superjson', `the result of ${Name}`>
 }[keyof M & string]
 
 /**

@@ -2,7 +2,7 @@
 
 import querystring from 'node:querystring'
 import { actorErrors } from '../api/errors.ts'
-import { decodeValue, encodeJson } from '../api/json.ts'
+import { decodeValue, encodeValue } from '../api/json.ts'
 import type { AuthenticationRequest } from '../api/types.ts'
 import { failureOf, isOutage } from '../failure.ts'
 import { labelOf } from '../protocol.ts'
@@ -18,7 +18,7 @@ async function callerOf({ name, definition }: LoadedType, request: Authenticatio
   try {
     const caller = await definition.authenticate?.(request)
     if (caller !== undefined && caller !== null && caller !== false && caller !== '')
-      return encodeJson(caller, 'the caller')
+      return encodeValue(caller, 'the caller')
     throw new Error(`authenticate returned ${JSON.stringify(caller)}; to admit a caller without a name, return {}`)
   } catch (error) {
     const actor = { type: name, id: request.id }

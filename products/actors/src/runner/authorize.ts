@@ -50,8 +50,7 @@ export function authorizeTurn(
 
 export function authorizeReaders(type: LoadedType, start: AuthorizeStart, source: KeySource): Refusals {
   const { id, stored, readers } = start
-  const state =
-    stored === undefined ? type.definition.state(id) : type.complete(id, type.migrate(id, stored.version, stored.text))
+  const state = type.read(id, stored)
   const keys = new Keys(source, id)
   return readers.map(({ kind, caller = '' }) => {
     try {

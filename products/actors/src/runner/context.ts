@@ -3,8 +3,10 @@
  * and events until the method returns.
  */
 
+import { checkOptionNames } from '@orbitkv/store/typed-rules'
+import { encodeWithBytes } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
-import { decodeValue, encodeArguments, encodeValue } from '../api/json.ts'
+import { decodeValue, encodeArguments, encodeSignal, encodeValue } from '../api/json.ts'
 import { checkId, referenceTo, typeNameOf } from '../api/reference.ts'
 import type {
   ActorContext,
@@ -32,6 +34,15 @@ import { stepRequest, waitRequest } from './entry-requests.ts'
 import { Keys, keyRangeOf } from './keys.ts'
 import type { RunnerTurn } from './turn.ts'
 
+const optionNames = {
+  step: ['once', 'cancellable', 'attempts', 'timeout', 'retryDelay'],
+  sleep: ['cancellable'],
+  waitFor: ['timeout', 'cancellable'],
+  start: ['method', 'args', 'replace'],
+  emit: ['to'],
+  cancelReminder: ['interrupt'],
+}
+
 export class Context implements ActorContext<unknown>, RunContext, RandomContext {
   readonly id: string
   readonly caller: unknown
@@ -57,7 +68,9 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
       const { effects, instance } = turn
       const what = 'the value of a key'
       const text =
-        instance.type.definition.codec === 'superjson' ? instance.type.encode(value, what) : encodeValue(value, what)
+        instance.type.definition.codec === 'superjson'
+          ? instance.type.encode(value, what)
+          : encodeWithBytes(value, what)
       effects.add('keys', [checkId(key, 'a key'), text], text)
     }
     return {
@@ -68,7 +81,7 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
       load: async (keys) => {
         const reads = Array.isArray(keys)
           ? keys.map((key) => checkId(key, 'a key'))
-          : [keyRangeOf(keys as KeyListOptions)]
+          : [keyRangeOf(keys as KeyListOptions, turn)]
         return turn.start.isShared ? undefined : turn.journal.load(turn.host.loadKeys(reads))
       },
     }
@@ -98,11 +111,13 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
     work: (step: StepContext) => Value | PromiseLike<Value>,
     options?: StepOptions,
   ): Promise<Value> {
-    return this.#turn.enter(() => stepRequest(name, work, options), work) as Promise<Value>
+    return this.#turn.enter(() => stepRequest(name, work, this.#checked(options, 'step')), work) as Promise<Value>
   }
 
   sleep(ms: number, options?: StepOptions): Promise<void> {
-    return this.#turn.enter(() => waitRequest('sleep', '', ms, options?.cancellable)) as Promise<void>
+    return this.#turn.enter(() =>
+      waitRequest('sleep', '', ms, this.#checked(options, 'sleep')?.cancellable),
+    ) as Promise<void>
   }
 
   waitFor<Value>(signal: string, options: StepOptions = {}): Promise<Value | undefined> {
@@ -110,10 +125,12 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
       throw actorErrors.bad_argument({ name: 'the options of waitFor', expected: 'an object, such as { timeout }' })
     }
     const name = checkId(signal, 'the name of a signal')
-    return this.#turn.enter(() => waitRequest('signal', name, options.timeout, options.cancellable)) as Promise<Value>
+    const { timeout, cancellable } = this.#checked(options, 'waitFor')
+    return this.#turn.enter(() => waitRequest('signal', name, timeout, cancellable)) as Promise<Value>
   }
 
-  start(id: string, { method = id, args = [], replace = false }: StartOptions = {}): void {
+  start(id: string, options: StartOptions = {}): void {
+    const { method = id, args = [], replace = false } = this.#checked(options, 'start')
     const { instance } = this.#turn
     const run = checkId(id, 'the id of a run')
     if (!this.#turn.isReplaying) instance.type.assertMethod(method)
@@ -124,10 +141,10 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
     this.#turn.changeRun({ kind: 'start', run, method, args: text, replace }, text)
   }
 
-  notify(id: string, signal: string, value: unknown = true): void {
+  notify(id: string, signal: string, ...value: unknown[]): void {
     const run = checkId(id, 'the id of a run')
     const name = checkId(signal, 'the name of a signal')
-    const text = encodeValue(value, 'a signal')
+    const text = encodeSignal(value.length > 0 ? value[0] : true)
     this.#turn.changeRun({ kind: 'signal', run, name, value: text }, text)
   }
 
@@ -199,7 +216,7 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
 
   cancelReminder(name: string, options?: { readonly interrupt?: boolean }): void {
     const { effects } = this.#turn
-    if (options?.interrupt === false) {
+    if (this.#checked(options, 'cancelReminder')?.interrupt === false) {
       const expected =
         'left out, since a cancelled reminder commits nothing; to let one finish, make its method not reentrant'
       throw actorErrors.bad_argument({ name: 'interrupt', expected })
@@ -210,6 +227,7 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
   emit(name: string, data?: unknown, options?: EmitOptions): void {
     const { effects } = this.#turn
     checkId(name, 'the name of an event')
+    this.#checked(options, 'emit')
     // Reject `to: undefined`, so that a missing connection id cannot turn a private event into a public one.
     const to = options !== undefined && 'to' in options ? checkId(options.to, 'to') : undefined
     const text = encodeValue(data, 'an event')
@@ -223,7 +241,7 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
 
   connections(): ConnectionInfo[] {
     this.#turn.assertRunning()
-    return JSON.parse(this.#turn.observe('connections', () => this.#turn.host.connections()))
+    return decodeValue(this.#turn.observe('connections', () => this.#turn.host.connections())) as ConnectionInfo[]
   }
 
   disconnect(connection: string, reason = 'no reason was given'): void {
@@ -241,6 +259,12 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
   delete(): void {
     this.#turn.assertRunning()
     this.#turn.deletesActor = true
+  }
+
+  /** A replay repeats what was accepted when it was recorded. */
+  #checked<Options>(options: Options, call: keyof typeof optionNames): Options {
+    if (!this.#turn.isReplaying) checkOptionNames(options, optionNames[call], `ctx.${call}`)
+    return options
   }
 
   #storedReminders(name?: string): [string, ReminderChange][] {

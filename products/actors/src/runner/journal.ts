@@ -33,6 +33,7 @@ import { type Outcome, resultOf } from '../protocol.ts'
 import { BegunEntries } from './begun-entries.ts'
 import { calleeOf, type IdentifiedCall, placedInStep } from './call-places.ts'
 import { describe, misuse } from './entry-requests.ts'
+import { Losses } from './lost-variables.ts'
 import { NestedCalls, type PendingCall, settle } from './nested-calls.ts'
 import { ignore, never } from './promises.ts'
 import { Replay } from './replay.ts'
@@ -57,6 +58,7 @@ export class Journal {
   readonly #turn: RunnerTurn
   #state: RunState | undefined
   #replay: Replay | undefined
+  readonly #losses: Losses | undefined
   readonly #outcomes: (readonly [index: number, outcome: Outcome])[] = []
   /** The unsettled uses of `ctx.wait` in a reentrant method, and the settled ones of the method and of its steps. */
   #waits = 0
@@ -81,7 +83,8 @@ export class Journal {
     this.#turn = turn
     this.steps = new RunningSteps(turn, () => this.#wake())
     this.calls = new NestedCalls(turn, this.entries, () => this.#wake())
-    if (run !== undefined) this.#state = new RunState(turn)
+    this.#state = run && new RunState(turn)
+    this.#losses = run && new Losses(turn)
     const first = run?.observations.at(0)
     if (first?.kind === 'state') {
       turn.recording.restore(first)
@@ -114,7 +117,7 @@ export class Journal {
     } catch (error) {
       return Promise.reject(this.#turn.rejections.own(error))
     }
-    const refusal = this.#refusalOf(request)
+    const refusal = this.#refusalOf(request) ?? (work && this.#losses?.refusalOf(work, this.entries.reached))
     if (refusal !== undefined) return this.#abandon(refusal)
     const { index, promise } = this.entries.begin(request, work, this.#stretch, () => this.#onDue())
     const isRecorded = this.#replay !== undefined && index < this.#turn.start.run!.entries.length
@@ -397,6 +400,7 @@ export class Journal {
   #show(index: number, outcome: Outcome | undefined): void {
     const entry = this.entries.take(index)
     assert(outcome !== undefined, 'the method sees only stored outcomes')
+    this.#losses!.onShown(entry)
     this.#state!.shownCount++
     this.#beginStretch()
     if (this.#replay === undefined) this.#turn.recording.add({ kind: 'outcome', index })

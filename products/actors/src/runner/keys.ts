@@ -1,5 +1,6 @@
 /** The keys of one actor: its stored values, overlaid with the call's uncommitted changes. */
 
+import { checkOptionNames } from '@orbitkv/store/typed-rules'
 import { decodeStored } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
 import { checkId, checkInteger, checkPrefix } from '../api/reference.ts'
@@ -8,7 +9,8 @@ import type { KeyEntry, KeyRange, KeySource } from '../code.ts'
 
 const listedMax = 10_000
 
-export function keyRangeOf(options: KeyListOptions): KeyRange {
+export function keyRangeOf(options: KeyListOptions, source: KeySource): KeyRange {
+  if (!source.isReplaying) checkOptionNames(options, ['prefix', 'after', 'reverse', 'limit'], 'a listing of keys')
   // A caller that passes `after`, even as undefined, reads page by page and so gets a page instead of an error.
   const { prefix, after, reverse = false, limit = 'after' in options ? listedMax : undefined } = options
   return {
@@ -37,7 +39,7 @@ export class Keys implements KeyReader {
   }
 
   list<Value>(options: KeyListOptions = {}): { key: string; value: Value }[] {
-    const entries = listChanged(this.#source, this.#id, keyRangeOf(options), this.#changes)
+    const entries = listChanged(this.#source, this.#id, keyRangeOf(options, this.#source), this.#changes)
     if (entries.length > listedMax) {
       throw actorErrors.too_large({ what: 'a listing of keys without a limit', max: listedMax, unit: 'keys' })
     }

@@ -7,6 +7,7 @@ import { defineActor } from '../api/define.ts'
 import { actorErrors } from '../api/errors.ts'
 import { decodeValue } from '../api/json.ts'
 import type { ActorContext, ActorDefinition, ActorType, ViewContext } from '../api/types.ts'
+import type { StoredState } from '../code.ts'
 import { shownCharsMax } from '../failure.ts'
 import { type HookName, HostedType, manifestOf, requestMethod } from '../hosted-type.ts'
 import { answerRequest, type PlainRequest } from './request.ts'
@@ -78,12 +79,37 @@ export class LoadedType extends HostedType {
     return state
   }
 
-  /** Gives a stored state the top-level properties of the initial state that it lacks. */
-  complete(id: string, state: unknown): unknown {
+  /** Gives a stored state the top-level properties that are new to it. Without a record of the removed ones, none counts as new. */
+  complete(id: string, state: unknown, removed: readonly string[] | undefined): unknown {
     const initial = this.definition.state(id)
-    if (!isPlainObject(state) || !isPlainObject(initial)) return state
-    const missing = Object.entries(initial).filter(([name]) => !Object.hasOwn(state, name))
-    return { ...state, ...Object.fromEntries(missing) }
+    if (removed === undefined || !isPlainObject(state) || !isPlainObject(initial)) return state
+    const added = Object.entries(initial).filter(([name]) => !Object.hasOwn(state, name) && !removed.includes(name))
+    return { ...state, ...Object.fromEntries(added) }
+  }
+
+  /** A state for code that only reads it. */
+  read(id: string, stored: StoredState | undefined): unknown {
+    const migrated = stored && this.migrate(id, stored.version, stored.text)
+    const state = stored ? this.complete(id, migrated, stored.removed) : this.definition.state(id)
+    if (this.definition.schema === undefined) return state
+    const text = this.encode(state, 'the state')
+    return decodeStored(orElse(() => this.conform(text), text))
+  }
+
+  /**
+   * Validates an encoded state, and applies the schema's defaults and transformations. They apply at every call, so they are left out
+   * unless their output can be stored and passes unchanged. Throws `actors.invalid`.
+   */
+  conform(text: string): string {
+    const outputOf = (input: string): unknown =>
+      this.validate(this.definition.schema!, decodeStored(input), 'the state')
+    const textOf = (output: unknown, input: string): string =>
+      this.encode(overlay(decodeStored(input), output), 'the state')
+    const output = outputOf(text)
+    return orElse(() => {
+      const conformed = textOf(output, text)
+      return conformed === text || textOf(outputOf(conformed), conformed) === conformed ? conformed : text
+    }, text)
   }
 
   validate(schema: StandardSchema<unknown>, value: unknown, what: string): unknown {
@@ -99,5 +125,23 @@ export class LoadedType extends HostedType {
       what,
       issue: (steps === '' ? message : `${steps}: ${message}`).slice(0, shownCharsMax),
     })
+  }
+}
+
+/** A schema may strip the properties that it does not know, but a state never loses them that way. */
+function overlay(input: unknown, output: unknown, isInArray = false): unknown {
+  if (Array.isArray(input) && Array.isArray(output)) return output.map((one, index) => overlay(input[index], one, true))
+  if (!isPlainObject(input) || !isPlainObject(output)) return output
+  // The schema may also have moved the members of an array, and then nothing tells to which one a property belongs.
+  if (isInArray && Object.keys(input).some((name) => !(name in output))) throw new Error('the output lacks a property')
+  const entries = Object.entries(output).map(([name, one]) => [name, overlay(input[name], one, isInArray)])
+  return { ...input, ...Object.fromEntries(entries) }
+}
+
+export function orElse(compute: () => string, fallback: string): string {
+  try {
+    return compute()
+  } catch {
+    return fallback
   }
 }

@@ -10,7 +10,8 @@ export class LocalInstance implements Instance {
   readonly actor: InstanceStart
   readonly #generation: number
   #memory: Record<string, unknown> | undefined
-  #initial: (readonly [name: string, value: unknown])[] | undefined
+  #initial: string[] | undefined
+  #conforming: string | undefined
 
   constructor(code: ActorCode, type: LoadedType, actor: InstanceStart) {
     this.code = code
@@ -28,14 +29,16 @@ export class LocalInstance implements Instance {
     return this.#memory
   }
 
-  /** Returns a top-level property of the initial state that this state lacks, apart from those with the value `ignored`. */
-  missingIn(state: unknown, ignored?: null): string | undefined {
-    if (this.#initial === undefined) {
-      const initial = this.type.definition.state(this.actor.id)
-      this.#initial = isPlainObject(initial) ? Object.entries(initial).filter(([, value]) => value !== undefined) : []
-    }
-    const missing = this.#initial.find(([name, value]) => Object(state)[name] === undefined && value !== ignored)
-    return missing && isPlainObject(state) ? missing[0] : undefined
+  /** The top-level properties of the initial state that this state lacks. */
+  missingIn(state: unknown): string[] {
+    this.#initial ??= namesIn(this.type.definition.state(this.actor.id))
+    return this.#initial.filter((name) => Object(state)[name] === undefined && isPlainObject(state))
+  }
+
+  /** `LoadedType.conform`, which it remembers, since a call loads the state that the last one has stored. */
+  conform(text: string): string {
+    if (text !== this.#conforming) this.#conforming = this.type.conform(text)
+    return this.#conforming
   }
 
   run(start: TurnStart, host: TurnHost): TurnResult | RunningTurn {
@@ -43,4 +46,8 @@ export class LocalInstance implements Instance {
   }
 
   close(): void {}
+}
+
+function namesIn(state: unknown): string[] {
+  return isPlainObject(state) ? Object.keys(state).filter((name) => state[name] !== undefined) : []
 }

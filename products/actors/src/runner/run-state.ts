@@ -93,7 +93,7 @@ export class RunState {
     const { version, text } = this.#edits.length === 0 ? turn.loaded : turn.load(this.#edited())
     const { base } = turn.recording
     if (!turn.hasState(turn.load(stored).text)) this.held.follow(turn.loaded.text, this.#hint)
-    if (turn.complete(turn.state)) this.held.follow(turn.loaded.text, this.#hint)
+    if (turn.complete(turn.state, stored)) this.held.follow(turn.loaded.text, this.#hint)
     const { loaded } = turn
     if (loaded.text !== text || base?.version !== version) turn.recording.addState(loaded)
     this.#snapshot = snapshotOf(turn.state)

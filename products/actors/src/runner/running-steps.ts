@@ -12,12 +12,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { assert, type OrbitError } from '@orbitkv/base'
 import { toPlainError } from '@orbitkv/routing'
-import { encodeResult } from '../api/codec.ts'
+import { encodeResult, withStandIns } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
 import type { StepContext } from '../api/types.ts'
 import { asTerminal, failureOf } from '../failure.ts'
 import type { EntryRequest, StepEnd, StepStart } from '../journal-types.ts'
-import { warnOfLostVariables } from './lost-variables.ts'
 import { partsOf } from './parts.ts'
 import type { RunnerTurn } from './turn.ts'
 
@@ -140,10 +139,6 @@ export class RunningSteps {
       hasChanged: false,
       isTied: false,
     }
-    const { type } = this.#turn.instance
-    const { method } = this.#turn.start
-    // A run does not depend on this advice, so it goes on if the parser cannot be loaded.
-    warnOfLostVariables(type.method(method), this.#turn.label).catch(() => {})
     const before = isAlone ? undefined : this.#tieIfChanged()
     this.running.add(step)
     this.#started ??= new WeakSet()
@@ -227,6 +222,7 @@ export class RunningSteps {
   #succeed(step: RunningStep, value: unknown): void {
     if (!this.running.has(step)) return
     try {
+      if (!this.#turn.start.isFormat5) value = withStandIns(value)
       const result = encodeResult(value, 'the result of a step')
       this.#end(step, { outcome: { result } }, partsOf(value))
     } catch (error) {

@@ -44,36 +44,25 @@ export function watchAssignments(turn: RunnerTurn): () => boolean {
   return () => isAssigned || turn.state !== view
 }
 
-/** Throws `actors.read_only` or `actors.conflict`. A new or migrated state is left for another method to store. */
-export function sharedResult(
-  turn: RunnerTurn,
-  result: string,
-  effects: Effects | undefined,
-  isAsynchronous: boolean,
-): TurnResult {
+/** Throws `actors.read_only`. A new or migrated state is left for another method to store. */
+export function sharedResult(turn: RunnerTurn, result: string, effects: Effects | undefined): TurnResult {
   const { trial } = turn.start
   const what = forbiddenChangeOf(turn, effects)
   const runs = effects?.runs ?? []
   const signalled = runs.flatMap(({ kind, run }) => (kind === 'start' ? [] : run))
-  // Such a method may have done outside work, which a second run would repeat.
-  if (what !== undefined && (trial === 'call' || trial === 'read') && isAsynchronous) {
-    const error = actorErrors.conflict(turn.details)
-    error.message = `${turn.label} returned a promise and made changes while a run held the actor; declare it async, so that it waits for its turn`
-    throw error
-  }
   if (what !== undefined) {
     const started = runs.flatMap(({ run }) => (signalled.includes(run) ? [] : run))
     const tried = { signalled: signalled.join('\0'), started: started.join('\0') }
-    throw readOnly(turn, what, trial && !isAsynchronous ? tried : undefined)
+    throw readOnly(turn, what, trial ? tried : undefined)
   }
-  if (signalled.length === 0 && needsTurn(turn, result, isAsynchronous)) throw readOnly(turn, 'pass without a signal')
+  if (signalled.length === 0 && needsTurn(turn, result)) throw readOnly(turn, 'pass without a signal')
   return { result, effects, deletesActor: false }
 }
 
 /** A trial that has done nothing may find something to do in its turn, such as removing what an earlier call is waiting to add. */
-function needsTurn({ start: { trial }, hasAssigned }: RunnerTurn, result: string, isAsynchronous: boolean): boolean {
+function needsTurn({ start: { trial }, hasAssigned }: RunnerTurn, result: string): boolean {
   if (trial === 'read') return result === '' || hasAssigned!()
-  return trial === 'ordered' || (trial === 'signal' && !isAsynchronous)
+  return trial === 'ordered' || trial === 'signal'
 }
 
 function forbiddenChangeOf(turn: RunnerTurn, effects: Effects | undefined): string | undefined {

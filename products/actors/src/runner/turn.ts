@@ -35,7 +35,7 @@ import { authorizeTurn } from './authorize.ts'
 import { Context } from './context.ts'
 import { Journal } from './journal.ts'
 import { listChanged } from './keys.ts'
-import { isPlainObject } from './loaded-type.ts'
+import { isPlainObject, orElse } from './loaded-type.ts'
 import type { LocalInstance } from './local-instance.ts'
 import { Pauses } from './pauses.ts'
 import { createsActor, PendingEffects, type Selection } from './pending-effects.ts'
@@ -57,6 +57,7 @@ export class RunnerTurn implements KeySource {
   hasAssigned: (() => boolean) | undefined
   /** Whether a trial has reached something for which it needs its turn. */
   #needsTurn = false
+  #isPromised: true | undefined
   readonly #context: Context
   #isEnded = false
   #endReason: unknown
@@ -185,7 +186,7 @@ export class RunnerTurn implements KeySource {
     try {
       const first = run?.observations.at(0)
       this.state = decodeStored(this.load(first?.kind === 'state' ? first : stored).text)
-      if (first === undefined && this.complete(this.state)) this.state = decodeStored(this.#loadedText)
+      if (first === undefined && this.complete(this.state, stored)) this.state = decodeStored(this.#loadedText)
       if (run !== undefined) this.#journal = new Journal(this)
       const code = isHook ? type.hook(method) : type.method(method)
       const recorded = run?.observations.find(({ kind }) => kind === 'args')
@@ -208,7 +209,8 @@ export class RunnerTurn implements KeySource {
         Promise.resolve(value).catch(() => {})
         throw readOnly(this, 'return a promise')
       }
-      if (hasSchemas && isThenable(value) && !isAsyncFunction(code)) this.recording.addArguments(values)
+      if (isThenable(value) && !isAsyncFunction(code)) this.#isPromised = true
+      if (hasSchemas && this.#isPromised) this.recording.addArguments(values)
       if (isThenable(value) || run !== undefined) return this.#finishLater(value)
       this.#journal?.calls.send()
       return this.#pauses?.isPaused ? this.#finishLater(value) : this.#finish(value)
@@ -288,11 +290,7 @@ export class RunnerTurn implements KeySource {
   }
 
   get stateText(): string {
-    try {
-      return this.#encodeState()
-    } catch {
-      return 'a state that cannot be stored'
-    }
+    return orElse(() => this.#encodeState(), 'a state that cannot be stored')
   }
 
   /** Whether the state has this encoding. It is quicker than encoding it, since it does not check what JSON would alter. */
@@ -387,6 +385,7 @@ export class RunnerTurn implements KeySource {
         if (!this.#isEnded) resolve(this.#finish(value, cancellation))
       }
       const onError = async (error: unknown): Promise<void> => {
+        if (this.start.trial) error = readOnly(this, 'fail before its turn')
         // A run that lets its cancellation pass has not failed, so the changes of its `finally` commit.
         const entry = this.#journal?.entries.refusals.get(error)
         if (entry === undefined && this.isOwnCancellation(error)) return finish(undefined, error)
@@ -451,13 +450,14 @@ export class RunnerTurn implements KeySource {
   /** The changes made so far. With `isStored`, the actor gets a state record even if nothing has changed. */
   #changes(result: string, isStored: boolean): TurnResult {
     this.assertRunning()
-    if (this.start.isShared) return sharedResult(this, result, this.#effects?.finish(), this.#reject !== undefined)
+    if (this.start.isShared && !this.#isPromised) return sharedResult(this, result, this.#effects?.finish())
     this.#journal?.state?.held.assertNothingLost()
     const { deletesActor } = this
     const running = this.start.run && this.#journal?.steps.running
     const effects = running ? this.takeEffects((step) => !step || !running.has(step)) : this.#effects?.finish()
     const state = deletesActor ? undefined : this.#stateToStore(isStored, effects)
-    return { result, state, effects, deletesActor }
+    const removed = state === undefined ? undefined : this.instance.missingIn(this.state)
+    return { result, state, removed, effects, deletesActor, isPromised: this.#isPromised }
   }
 
   isOwnCancellation(error: unknown): boolean {
@@ -504,7 +504,7 @@ export class RunnerTurn implements KeySource {
       return
     }
     let fresh = decodeStored(this.load(stored).text)
-    if (this.complete(fresh)) fresh = decodeStored(this.#loadedText)
+    if (this.complete(fresh, stored)) fresh = decodeStored(this.#loadedText)
     recording.addState(this.loaded)
     if (!isPlainObject(old) || !isPlainObject(fresh)) this.state = fresh
     else {
@@ -525,12 +525,16 @@ export class RunnerTurn implements KeySource {
     return this.loaded
   }
 
-  /** Adds the properties that the loaded state lacks. As after a migration, the next commit stores it. */
-  complete(state: unknown): boolean {
+  /** Adds the new properties to the loaded state, and applies the schema. As after a migration, the next commit stores the result. */
+  complete(state: unknown, stored: StoredState | undefined): boolean {
     const { type, actor } = this.instance
-    if (this.#storedVersion === undefined || this.instance.missingIn(state) === undefined) return false
-    this.#loadedText = type.encode(type.complete(actor.id, state), 'the state')
-    this.#storedVersion = 0
+    const removed = stored?.removed
+    const isLacking = removed !== undefined && this.instance.missingIn(state).some((name) => !removed.includes(name))
+    const whole = isLacking ? type.encode(type.complete(actor.id, state, removed), 'the state') : this.#loadedText
+    const text = type.definition.schema === undefined ? whole : orElse(() => this.instance.conform(whole), whole)
+    if (text === this.#loadedText) return false
+    this.#loadedText = text
+    this.#storedVersion &&= 0
     return true
   }
 
@@ -551,29 +555,20 @@ export class RunnerTurn implements KeySource {
         ? isStored || (effects !== undefined && createsActor(effects))
         : this.#storedVersion !== type.version
     if (text === this.#loadedText && !needsRecord) return undefined
-    if (type.definition.schema !== undefined) this.#validate(text)
-    const removed = this.instance.missingIn(this.state, null)
-    if (removed !== undefined) {
-      const expected = `stored with its property ${removed}, which would otherwise get its initial value again; set it to null`
-      throw actorErrors.bad_argument({ name: 'the state', expected })
-    }
-    return text
+    const conformed = type.definition.schema === undefined ? text : this.#conform(text)
+    // A run goes on with the objects that it has.
+    return isStored ? text : conformed
   }
 
   /** If the migrated state was already invalid, the migration is at fault rather than the method. */
-  #validate(text: string): void {
+  #conform(text: string): string {
     const { type, actor } = this.instance
-    const validate = (state: string): unknown =>
-      type.validate(type.definition.schema!, decodeStored(state), 'the state')
     try {
-      validate(text)
+      return this.instance.conform(text)
     } catch (error) {
-      try {
-        if ((this.#storedVersion ?? type.version) !== type.version) validate(this.#loadedText)
-      } catch {
-        throw migrationFailureOf(error, actor, this.start.method)
-      }
-      throw error
+      const isMigrated = (this.#storedVersion ?? type.version) !== type.version
+      const wasInvalid = isMigrated && orElse(() => type.conform(this.#loadedText), '') === ''
+      throw wasInvalid ? migrationFailureOf(error, actor, this.start.method) : error
     }
   }
 

@@ -16,7 +16,7 @@ export function runView(type: LoadedType, start: ViewStart, source: KeySource): 
   const args = decodeValue(start.args) as unknown[]
   const textOf = (row: ViewStart['rows'][number]): string => {
     const { id } = row
-    const state = type.complete(id, type.migrate(id, row.version, row.text))
+    const state = type.read(id, row)
     if (view === undefined) return storedAsJson(type.encode(state, 'the migrated state'))
     const value = view({ id, state, keys: new Keys(source, id) }, ...args)
     if (!isPromise(value)) return encodeValue(value, 'the result')

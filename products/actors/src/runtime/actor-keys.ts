@@ -2,9 +2,10 @@
 
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
-import type { KeyEntry, KeyRange, ReminderChange } from '../code.ts'
+import type { KeyEntry, KeyRange, ReminderChange, StoredState } from '../code.ts'
 import { type ActorAddress, reminderTag } from '../storage/keys.ts'
 import type { Records } from '../storage/records.ts'
+import { type Environment, hasFormat6 } from './environment.ts'
 
 const listedBytesMax = 4 * actorLimits.effectBytesMax
 
@@ -49,4 +50,13 @@ export function* readReminders(
     if (bytes > listedBytesMax) throw actorErrors.too_large({ what: 'the listing', max: listedBytesMax, unit: 'bytes' })
     yield [key.toString('utf8', address.prefix.length + reminderTag.length), { reminder: header.reminder!, args: text }]
   }
+}
+
+/** While nodes of an earlier release serve the actors too, no property can be removed. */
+export function readState({ shard }: Environment, records: Records, address: ActorAddress): StoredState | undefined {
+  const { header, text = '' } = records.get('states', address.prefix) ?? {}
+  if (typeof header === 'object') return { version: header[0], text, removed: header.slice(1) as string[] }
+  return header === undefined
+    ? undefined
+    : { version: header, text, removed: hasFormat6(shard.router) ? undefined : [] }
 }

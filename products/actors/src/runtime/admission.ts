@@ -17,7 +17,7 @@ import { type ActorName, labelOf, type Sender } from '../protocol.ts'
 import type { EventsRequest, Reader } from '../protocol-clients.ts'
 import { ActorAddress } from '../storage/keys.ts'
 import type { Records } from '../storage/records.ts'
-import { getKey, listKeys } from './actor-keys.ts'
+import { getKey, listKeys, readState } from './actor-keys.ts'
 import { type Environment, resume } from './environment.ts'
 
 /** How long an accepted caller is cached. Tokens are rechecked at the same interval. */
@@ -83,9 +83,8 @@ export class Admission {
       resume(this.#environment)
       return records
     }
-    const read = loadAndRun(shard, () => records.get('states', address.prefix))
-    const state = read instanceof Promise ? await read : read
-    const stored = state && { version: state.header, text: state.text }
+    const read = loadAndRun(shard, () => readState(this.#environment, records, address))
+    const stored = read instanceof Promise ? await read : read
     const keys: KeySource = {
       // An actor without a state has no keys, but those of a deleted one may await their erasure.
       getKey: (_, key) => (stored ? getKey(current(), address, key) : ''),

@@ -31,9 +31,10 @@ import type { Blocker } from './mailbox.ts'
 import type { Permits } from './permits.ts'
 import { askParent } from './queued-children.ts'
 import type { Decision } from './rule.ts'
-import { isDiscarded, recordPassing, runTrial } from './trial.ts'
+import { isDiscarded, keepForTurn, recordPassing, runTrial, type Trial, takeKept } from './trial.ts'
 import { ShardTurn } from './turn.ts'
 import type { Method } from './unfinished.ts'
+import { reasonOfWait } from './wait-reasons.ts'
 import { Parked, writeDeletion, writeOutcome, writeRecordOnly } from './writes.ts'
 
 export type Steps<Result = void> = Generator<Promise<unknown>, Result, unknown>
@@ -58,13 +59,8 @@ export class Attempt {
   place: Method | undefined
   /** Present while its method runs as a shared one on trial. */
   trial: TurnStart['trial']
-  /** Whether that trial has shown that it may pass a holder. */
-  mayPass = false
-  wasTried = false
-  /** Whether an earlier call was waiting when its trial began. */
-  isBehind = false
-  /** Present until its trial has passed or been discarded. They are called then. */
-  onVerdict: (() => void)[] | undefined
+  /** Present from the start of its first trial. */
+  tried: Trial | undefined
   /** Whether the code that made this call in the shard's process has yet to await anything. */
   isInBurst = false
   /** The identities of its caller's later calls that have ended before it. */
@@ -88,8 +84,6 @@ export class Attempt {
   /** Set while the attempt waits to start and can still fail with `actors.busy`. */
   #waitingSinceMs: number | undefined
   #isMarked = false
-  /** Whether a trial has shown that it needs its turn. */
-  #needsTurn = false
   /** Whether it has run `onActivate` for an actor that had no stored state. */
   #mayHaveCreated = false
   /** Whether its method failed after a nested call or a wait. The error may then be another actor's refusal. */
@@ -124,12 +118,6 @@ export class Attempt {
     this.#stalled ??= Promise.withResolvers()
     if (this.isStalled) this.#stalled.resolve(true)
     return this.#stalled.promise
-  }
-
-  get mayTry(): boolean {
-    const { job, activation } = this
-    if (this.#needsTurn || job.run !== undefined) return false
-    return this.#environment.registry.find(activation.address.type)?.isSynchronous(job.method) === true
   }
 
   onRunEnded(id: string): void {
@@ -217,7 +205,7 @@ export class Attempt {
     } else if (this.#waitingSinceMs !== undefined) {
       const timeoutMs = this.#environment.registry.find(activation.address.type)?.timeoutMs ?? Infinity
       if (this.waitedMs(nowMs) < timeoutMs || activation.mailbox.holder?.waitsOnlyForDisk) return
-      const error = actorErrors.busy({ actor, timeoutMs })
+      const error = actorErrors.busy({ actor, timeoutMs, reason: reasonOfWait(this) })
       this.#environment.onFailure(activation.address, job.method, error)
       this.abort(error)
     }
@@ -286,7 +274,7 @@ export class Attempt {
       return yield* this.#fail(error)
     } finally {
       this.releasePermit()
-      if (job.predecessor !== undefined && (this.isShared || this.wasTried)) recordPassing(this)
+      if (job.predecessor !== undefined && (this.isShared || this.tried)) recordPassing(this)
       mailbox.remove(this, true)
       mailbox.leave(this)
     }
@@ -297,7 +285,7 @@ export class Attempt {
     const { activation, job } = this
     const { mailbox, address } = activation
     let result = this.isShared ? yield* this.#runShared() : undefined
-    if (job.overtakes) result ??= (yield* this.#pass()) ?? (this.mayPass ? undefined : '')
+    if (job.overtakes) result ??= (yield* this.#pass()) ?? (this.tried?.mayPass ? undefined : '')
     // `isChecked` says that the job's outcome and the actor's runs have been read under the lock.
     for (let isChecked = false; result === undefined; ) {
       const decision = mailbox.decide(this)
@@ -347,8 +335,7 @@ export class Attempt {
     const isEarly = !job.mark && !job.overtakes && mailbox.holder?.turn?.stored?.steps.size === 0
     const result = yield* runTrial(this, isEarly, this.#runOnTrial())
     if (result !== undefined) return result
-    this.#needsTurn = !isEarly
-    if (isEarly || this.mayPass) mailbox.remove(this)
+    if (isEarly || this.tried?.mayPass) mailbox.remove(this)
     const decision = isEarly ? mailbox.decide(this, 'passing') : undefined
     if (decision?.by !== undefined) return yield* this.#wait(decision, false)
     if (isEarly) mailbox.tryLock(this)
@@ -470,6 +457,8 @@ export class Attempt {
         if (job.kind === 'method') hostedTypeOf(activation, job)
         else if (!current.type.hasHook(job.method as HookName))
           return yield* attempts(() => writeOutcome(this, job, undefined, noChanges))
+        const kept = takeKept(this)
+        if (kept !== undefined) return yield* attempts(() => writeOutcome(this, job, kept.turn, kept.outcome))
         return yield* this.runTurn(current, job)
       } catch (error) {
         if (!(error instanceof TurnLost)) throw error
@@ -513,6 +502,8 @@ export class Attempt {
       const outcome = 'finished' in started ? yield* this.#awaitTurn(started.finished) : started
       turn.end()
       this.turn = undefined
+      if (job.kind === 'method' && !job.run) instance.type.onReturned(job.method, outcome.isPromised)
+      if (this.trial && outcome.isPromised && job === this.job) throw keepForTurn(this, turn, outcome)
       return job.access === 'subscribe' ? '' : yield* attempts(() => writeOutcome(this, job, turn, outcome))
     } catch (error) {
       if (job.run && (job.run.isExclusive || !turn.isReentrant) && hasCode(error, 'actors.run_cancelled'))

@@ -19,7 +19,7 @@ export function originOf(attempt: Attempt, turn: ShardTurn, job: Job, { signal }
   const { type, id } = activation.address
   const { clock } = activation.environment.shard
   const { stored } = turn
-  const { chain = [], depth = 0, holders: callers = stored?.header.holders } = job.origin ?? {}
+  const { chain = [], depth = 0, holders: callers = job.holders } = job.origin ?? {}
   if (depth === callDepthMax) {
     throw actorErrors.too_large({ what: 'the chain of nested calls', max: depth, unit: 'calls' })
   }

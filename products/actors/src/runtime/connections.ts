@@ -10,7 +10,7 @@
 import { second } from '@orbitkv/base'
 import { type LongPolls, loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
-import { decodeValue } from '../api/json.ts'
+import { decodeValue, packValue } from '../api/json.ts'
 import type { ConnectionInfo } from '../api/types.ts'
 import { disconnectEvent } from '../code.ts'
 import { digest } from '../digest.ts'
@@ -256,7 +256,7 @@ export function listConnections({ records, owner }: Environment, address: ActorA
       all.push({ id, caller: decodeValue(text), since: header.since })
   }
   if (hook === 'onConnect') all.push({ id: job.connection!, caller: decodeValue(job.caller ?? ''), since: owner.now() })
-  return JSON.stringify(all.sort((a, b) => a.since - b.since))
+  return packValue(all.sort((a, b) => a.since - b.since))
 }
 
 function creation(

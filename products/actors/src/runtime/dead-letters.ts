@@ -3,7 +3,7 @@
 import type { OrbitError } from '@orbitkv/base'
 import { storedAsJson } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
-import { decodeValue } from '../api/json.ts'
+import { decodeValue, packValue } from '../api/json.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { DeadLetter } from '../api/types.ts'
 import { digest } from '../digest.ts'
@@ -20,6 +20,8 @@ import type { Environment } from './environment.ts'
  * argument is the dead letter's id.
  */
 export const hookMessage = 'onDeadLetter()'
+/** The method of a signal's dead letter. Its arguments are the run, the name and the value. */
+export const signalMethod = 'signal()'
 
 const { messageMs, pageBytesMax } = actorLimits
 const argumentsOmitted = ' (the arguments are left out: the dead letter would exceed valueBytesMax)'
@@ -98,6 +100,17 @@ export function addDeadLetter(
   return id
 }
 
+export function addSignalLetter(
+  environment: Environment,
+  batch: Batch,
+  address: ActorAddress,
+  [run, name, text]: readonly string[],
+  cause: OrbitError,
+): void {
+  const args = packValue([run, name, decodeValue(text)])
+  addDeadLetter(environment, batch, address, { source: `signal for run ${run}`, method: signalMethod, args }, cause)
+}
+
 export function findDeadLetter({ records }: Environment, address: ActorAddress, id: string): DeadLetter | undefined {
   const key = address.key('', Number(id))
   const stored = records.get('deadLetters', key)
@@ -147,9 +160,10 @@ export function settleDeadLetter(environment: Environment, request: SettleReques
     if (error.message.endsWith(argumentsOmitted)) {
       throw actorErrors.bad_argument({ name: 'the dead letter', expected: 'one whose arguments were stored' })
     }
+    if (method === signalMethod) environment.runs.resendSignal(batch, address, stored.text)
     const [type, ...id] = source.slice(undelivered.length).split('/')
     const target = source.startsWith(undelivered) ? { type, id: id.join('/') } : address
-    addMessage(batch, records, address, { target, method, args: stored.text })
+    if (method !== signalMethod) addMessage(batch, records, address, { target, method, args: stored.text })
   }
   batch.delete('deadLetters', key)
   batch.write()

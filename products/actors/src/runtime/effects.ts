@@ -3,7 +3,7 @@
 import { day, minute } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
-import { disconnectEvent, type Effects, type EmittedEvent, type TurnResult } from '../code.ts'
+import { disconnectEvent, type Effects, type EmittedEvent, type StoredState, type TurnResult } from '../code.ts'
 import type { HostedType } from '../hosted-type.ts'
 import { labelOf } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
@@ -16,10 +16,12 @@ import {
   reminderTag,
   sequenceOf,
 } from '../storage/keys.ts'
-import { addMessage } from '../storage/outbox.ts'
 import type { Headers, Records } from '../storage/records.ts'
-import type { Environment } from './environment.ts'
-import { changeRuns, StoredRun } from './stored-run.ts'
+import { isReport, reportChannelOf } from './children.ts'
+import { type Environment, hasFormat6 } from './environment.ts'
+import { changeRuns } from './run-changes.ts'
+import { StoredRun } from './stored-run.ts'
+import { tokenOf } from './unfinished.ts'
 
 const { outboxMax, remindersMax, effectsMax, pageBytesMax } = actorLimits
 /** How long the last events of a deleted actor stay, for the subscribers that have not read them yet. */
@@ -31,18 +33,14 @@ export function addChanges(
   batch: Batch,
   environment: Environment,
   address: ActorAddress,
-  turn: { readonly type: HostedType; readonly isStored: boolean; readonly isRun: boolean },
-  { state, effects, deletesActor }: TurnResult,
+  turn: { readonly type: HostedType; readonly state: StoredState | undefined },
+  { state, removed = [], effects, deletesActor }: TurnResult,
+  run: StoredRun | undefined,
 ): void {
   const { records } = environment
-  const { type, isStored, isRun } = turn
-  if (effects !== undefined && effects.messages.length > 0) {
-    if (records.count('outbox', address.range()) + effects.messages.length > outboxMax) {
-      throw actorErrors.outbox_full({ actor: labelOf(address), max: outboxMax })
-    }
-    if (!isRun) for (const message of effects.messages) addMessage(batch, records, address, message)
-  }
-  if (isRun) environment.runs.reservations.addMessages(batch, records, address, turn, effects?.messages ?? [])
+  const { type, state: old } = turn
+  if (run !== undefined || effects?.messages.length)
+    addMessages(batch, environment, address, turn, effects?.messages ?? [], run)
   for (const { name, to, data } of effects?.events ?? []) {
     const stored = name === disconnectEvent ? records.get('connections', address.key(to!)) : undefined
     if (stored === undefined) continue
@@ -64,8 +62,10 @@ export function addChanges(
     addEvents(batch, environment, address, effects.events, type.manifest.eventsMax)
   }
   if (state === undefined) return
-  batch.put('states', address.prefix, type.version, state)
-  if (!isStored) batch.index(directoryKeyspace, address.directoryKey)
+  const names = old?.removed?.length ? new Set([...old.removed, ...removed]) : removed
+  const hasNames = removed.length > 0 || hasFormat6(environment.shard.router)
+  batch.put('states', address.prefix, hasNames ? [type.version, ...names] : type.version, state)
+  if (old === undefined) batch.index(directoryKeyspace, address.directoryKey)
 }
 
 /**
@@ -108,6 +108,28 @@ export function deleteActor(
   for (const { sequence, header, data } of numbered(batch, environment, address, kept)) {
     batch.put('events', address.key('', sequence), { ...header, isDeleted: true }, data, lingerMs)
   }
+}
+
+function addMessages(
+  batch: Batch,
+  environment: Environment,
+  address: ActorAddress,
+  turn: object,
+  messages: Effects['messages'],
+  run: StoredRun | undefined,
+): void {
+  const parent = run?.header.receipt?.parent
+  const routed = messages.map((message) =>
+    parent && isReport(environment, parent, message)
+      ? { ...message, sender: reportChannelOf(address, parent), holders: [tokenOf(parent, parent.run)] }
+      : { ...message, sender: address },
+  )
+  for (const { sender } of new Map(routed.map((message) => [message.sender.type, message])).values()) {
+    if (environment.records.count('outbox', sender.range()) + messages.length > outboxMax)
+      throw actorErrors.outbox_full({ actor: labelOf(address), max: outboxMax })
+  }
+  if (run !== undefined) run.sent = messages
+  environment.runs.reservations.addMessages(batch, environment.records, turn, routed)
 }
 
 function addReminders(batch: Batch, records: Records, address: ActorAddress, changes: Effects['reminders']): void {

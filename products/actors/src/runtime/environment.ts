@@ -1,8 +1,10 @@
 /** The state and callbacks shared by the parts of one shard's actor service. */
 
 import { OrbitError } from '@orbitkv/base'
-import type { CallOptions, Router } from '@orbitkv/routing'
+import { type CallOptions, clusterVersions, type Router } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
+import { typesMarker } from '../api/bytes.ts'
+import { actorErrors } from '../api/errors.ts'
 import type { ActorCode } from '../code.ts'
 import type { ActorsConfig } from '../config.ts'
 import { type ActorName, type ActorRequest, type CallRequest, type DeleteRequest, serviceName } from '../protocol.ts'
@@ -77,6 +79,7 @@ export function sendCall(
   options: Pick<CallOptions, 'timeoutMs' | 'acknowledgement' | 'mayRepeat' | 'job'>,
 ): Promise<string> {
   const { idempotency } = request
+  if (request.kind === 'call' && request.args[0] === typesMarker) assertFormat6(router)
   const repeatedRequest = idempotency?.isAutomatic
     ? { ...request, idempotency: { ...idempotency, isAutomatic: false } }
     : request
@@ -85,6 +88,17 @@ export function sendCall(
     idempotent: idempotency !== undefined && !idempotency.isOnlyForRun,
     repeatedRequest,
   })
+}
+
+/** Whether every node reads format 6. Spec: docs/formats/actors-v6.md */
+export function hasFormat6({ clusterVersion }: Router): boolean {
+  return clusterVersion >= clusterVersions.actorRecords
+}
+
+export function assertFormat6(router: Router): void {
+  const expected =
+    'plain JSON or bytes, and a state must keep its properties, until every node of the cluster is upgraded'
+  if (!hasFormat6(router)) throw actorErrors.bad_argument({ name: 'a value', expected })
 }
 
 /** Call this before using the store after an `await`. Throws if this node is no longer the shard's leader. */

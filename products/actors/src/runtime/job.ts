@@ -44,6 +44,8 @@ export interface Guard {
 
 /** A stored flag that an attempt is in progress. A new leader that finds it counts that attempt as failed. */
 export interface AttemptMark {
+  /** Where the job comes from, as in a dead letter. */
+  readonly source?: string
   /** The earliest time at which the job can have started. */
   readonly dueAt: number
   isMarked(): boolean

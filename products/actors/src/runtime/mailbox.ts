@@ -188,12 +188,21 @@ export class Mailbox {
 
   /** The hooks of connections pass, since a client's calls, such as one that cancels the run, wait for its connection. */
   #callOf(attempt: Attempt): Call {
-    const { job, isShared, mayPass, mayTry } = attempt
+    const { job, isShared, tried } = attempt
+    const { environment, address } = this.#activation
     const own = this.#methodOf(attempt)
     if (isShared) return 'shared'
-    if (job.run ? !own || own.state === 'working' : mayPass) return 'passing'
+    if (job.run ? !own || (own.state === 'working' && !this.#awaitsReport(own)) : tried?.mayPass) return 'passing'
     if (job.kind !== 'method' && job.method !== 'onDeadLetter') return 'passing'
-    return own?.kind === 'exclusive' ? 'exclusive' : mayTry ? 'synchronous' : 'other'
+    if (own?.kind === 'exclusive') return 'exclusive'
+    const mayTry = !job.run && !tried?.needsTurn && environment.registry.find(address.type)?.mayPass(job.method)
+    return mayTry ? 'synchronous' : 'other'
+  }
+
+  /** Whether a message of its child has become a run that still works. See children.ts. */
+  #awaitsReport({ id }: Method): boolean {
+    const token = tokenOf(this.#activation.address, id)
+    return [...this.unfinished!.working].some(({ header, callers }) => !header!.receipt && callers?.includes(token))
   }
 
   /** The runs of the default kind that may keep the attempt out. */

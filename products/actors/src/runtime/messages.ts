@@ -27,7 +27,7 @@ import { ActorAddress, channelTag, dueKeyOf, parsePeer, peerSuffix, sequenceOf }
 import type { Headers, Timer } from '../storage/records.ts'
 import { rememberedMs } from './acknowledgements.ts'
 import type { Activations } from './activations.ts'
-import { childMessage, isSameParent, onChildEnd, parentMessage } from './children.ts'
+import { actorBehind, childMessage, isSameParent, onChildEnd, parentMessage } from './children.ts'
 import {
   addDeadLetter,
   findDeadLetter,
@@ -99,7 +99,7 @@ export async function deliverChannel(
       batch.delete('outbox', address.key(peer, sequence))
       if (!areExpired) continue
       const error = actorErrors.message_expired({ actor: labelOf(target), days: messageMs / day })
-      addDeadLetter(environment, batch, address, { source: undeliveredTo(target), method, args }, error)
+      addDeadLetter(environment, batch, actorBehind(address), { source: undeliveredTo(target), method, args }, error)
     }
     const left = environment.records.count('outbox', address.range(peer))
     const tried = reply === undefined ? timer.tried : reply.tried
@@ -143,6 +143,8 @@ function oldestMessages(
     const isExpired = owner.now() - header.time > messageMs
     areExpired ??= isExpired
     if (isExpired !== areExpired || bytes >= pageBytesMax || sequence > reserved) break
+    // See `awaitsReport`.
+    if (header.method === childMessage && messages.at(-1)?.holders) break
     messages.push({ ...header, sequence, args: text })
     bytes += text.length
   }
@@ -246,11 +248,11 @@ async function lastTaken(environment: Environment, address: ActorAddress, reques
 
 export class Delivery implements Guard, AttemptMark {
   readonly identity: string
+  readonly source: string
   readonly dueAt: number
   readonly job: Job
   readonly #environment: Environment
   readonly #address: ActorAddress
-  readonly #source: string
   readonly #message: Message
   readonly #key: Buffer
   #draws: Draws | undefined
@@ -258,12 +260,12 @@ export class Delivery implements Guard, AttemptMark {
   constructor(environment: Environment, address: ActorAddress, sender: ActorName, message: Message) {
     this.#environment = environment
     this.#address = address
-    this.#source = `message from ${labelOf(sender)}`
+    this.source = `message from ${labelOf(actorBehind(sender))}`
     this.#message = message
     this.#key = address.key(peerSuffix(sender))
-    this.identity = `${this.#source} ${message.sequence}`
+    this.identity = `${this.source} ${message.sequence}`
     this.dueAt = message.time
-    this.job = { ...this.#work(), guard: this, mark: this, ...message.trace }
+    this.job = { ...this.#work(), guard: this, mark: this, holders: message.holders, ...message.trace }
   }
 
   /** The delay between a failed attempt and the next. */
@@ -311,7 +313,7 @@ export class Delivery implements Guard, AttemptMark {
     const { method, args } = this.#message
     const { attempts } = this.#position()
     if (isLastAttempt(this.#environment, this.#address.type, method, attempts + 1, error)) {
-      addDeadLetter(this.#environment, batch, this.#address, { source: this.#source, method, args }, error)
+      addDeadLetter(this.#environment, batch, this.#address, { source: this.source, method, args }, error)
       this.recordResult(batch)
     } else this.#update(batch, { attempts: attempts + 1, isRunning: undefined })
   }

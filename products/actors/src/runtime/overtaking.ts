@@ -32,7 +32,7 @@ export async function overtake(
   const position = (): Headers['inbox'] => environment.records.get('inbox', key)?.header ?? { sequence: 0, attempts: 0 }
   for (const { sequence, method, args, trace } of candidates) {
     const type = environment.registry.find(address.type)
-    if (sequence <= Math.max(tried, waiting.sequence) || !type?.isSynchronous(method)) continue
+    if (sequence <= Math.max(tried, waiting.sequence) || !type?.mayPass(method)) continue
     const guard: Guard = {
       identity: `overtaking ${peerSuffix(sender)} ${sequence}`,
       find() {

@@ -11,10 +11,11 @@ import { describeReminder } from '../schedule.ts'
 import { ActorAddress, directoryKeyspace, parsePeer, rangeOf, reminderTag } from '../storage/keys.ts'
 import { Records } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
-import { getKey, listKeys } from './actor-keys.ts'
+import { getKey, listKeys, readState } from './actor-keys.ts'
 import { letterOf } from './dead-letters.ts'
 import { type Environment, resume } from './environment.ts'
 import { describeRuns } from './run-reads.ts'
+import { reasonOfWait } from './wait-reasons.ts'
 
 const { pageBytesMax } = actorLimits
 const inspectedMax = 100
@@ -35,10 +36,10 @@ export function query(activations: Activations, request: QueryRequest): QueryRep
   let count = 0
   for (; count < Math.min(ids.length, request.limit) && bytes < pageBytesMax; count++) {
     const address = addressAt(count)
-    const stored = records.get('states', address.prefix)
+    const stored = readState(environment, records, address)
     // A revision from before a split also contains the actors of the other shard.
     if (stored === undefined || !environment.shard.owns(address.slot)) continue
-    rows.push({ id: address.id, version: stored.header, text: stored.text })
+    rows.push({ id: address.id, ...stored })
     bytes += stored.text.length
   }
   const last = count < ids.length ? ids[count - 1] : undefined
@@ -55,7 +56,7 @@ export function inspect(activations: Activations, request: InspectRequest): Acto
   const { environment } = activations
   const records = recordsAt(environment, request.time)
   const address = new ActorAddress(request)
-  const stored = records.get('states', address.prefix)
+  const stored = readState(environment, records, address)
   const activation = request.time === undefined ? activations.find(address) : undefined
   const nowMs = environment.shard.clock.monotonic()
   const reminders = records.range('timers', { ...address.range(reminderTag), limit: inspectedMax })
@@ -68,7 +69,7 @@ export function inspect(activations: Activations, request: InspectRequest): Acto
     shard: environment.shard.id,
     exists: stored !== undefined,
     state: stored && decodeValue(storedAsJson(stored.text)),
-    version: stored?.header,
+    version: stored?.version,
     keys: records.count('keys', address.range()),
     outbox: records.count('outbox', address.range()),
     mailbox: activation?.mailbox.size ?? 0,
@@ -84,6 +85,10 @@ export function inspect(activations: Activations, request: InspectRequest): Acto
           turn ? { method: turn.method, durationMs: turn.elapsedMs(nowMs), run } : [],
         )
         .slice(0, inspectedMax),
+      waiting: (activation?.mailbox.newcomers ?? []).slice(0, inspectedMax).map((attempt) => {
+        const { method, mark } = attempt.job
+        return { method, source: mark?.source ?? 'call', reason: reasonOfWait(attempt) }
+      }),
       recentCalls: request.time === undefined ? environment.recentCalls.of(labelOf(address)) : [],
       runs: runs.map((run) => ({ ...run, ...present?.describeHolder(address, run.id) })),
       ...present?.describeHolder(address),
@@ -100,7 +105,7 @@ function storedDetails(records: Records, address: ActorAddress): Omit<ActorDetai
     connectionCount: records.count('connections', address.range()),
     connections: firstPage(records.range('connections', range)).map(({ key, header, text }) => ({
       id: suffixOf(key),
-      caller: decodeValue(text),
+      caller: decodeValue(storedAsJson(text)),
       since: header.since,
     })),
     keys: firstPage(records.range('keys', range)).map(({ key, text }) => ({

@@ -14,6 +14,7 @@ import { type Idempotency, labelOf, type Outcome } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 import type { ActorAddress } from '../storage/keys.ts'
 import type { Records, RunReceipt } from '../storage/records.ts'
+import { awaitsReport } from './children.ts'
 import type { Guard, Job } from './job.ts'
 
 function fingerprintOf({ method, args }: Job, caller: string | undefined): string {
@@ -116,6 +117,9 @@ export class Receipt implements Guard {
     const { fingerprint, error, run } = stored.header
     // A receipt from before an upgrade, or from before the type had `callerId`, names the whole caller.
     const isSame = fingerprint === this.fingerprint || fingerprint === fingerprintOf(this.#job, this.#job.caller)
+    const parent = this.#job.origin?.parent
+    if (isSame && parent && awaitsReport(this.#records, this.#address, parent))
+      return { result: runMarker + (run ?? '') }
     if (isSame) return error === undefined ? { result: run === undefined ? stored.text : runMarker + run } : { error }
     return { error: toPlainError(actorErrors.idempotency_mismatch({ actor: labelOf(this.#address) })) }
   }

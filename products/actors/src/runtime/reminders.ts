@@ -16,6 +16,7 @@ import { postponementMs } from './scheduler.ts'
 
 export class Firing implements Guard, AttemptMark {
   readonly identity: string
+  readonly source: string
   readonly dueAt: number
   readonly isOwnWork = true
   readonly reminderName: string
@@ -24,7 +25,6 @@ export class Firing implements Guard, AttemptMark {
   readonly #stored: Stored<'timers'>
   readonly #reminder: Reminder
   readonly #address: ActorAddress
-  readonly #source: string
   #draws: Draws | undefined
 
   constructor(environment: Environment, key: Buffer, stored: Stored<'timers'>, reminder: Reminder) {
@@ -35,7 +35,7 @@ export class Firing implements Guard, AttemptMark {
     this.#reminder = reminder
     this.#address = address
     this.reminderName = suffix.slice(reminderTag.length)
-    this.#source = `reminder ${this.reminderName}`
+    this.source = `reminder ${this.reminderName}`
     this.identity = `reminder ${reminder.sequence} ${reminder.at}`
     this.dueAt = reminder.at
     this.#draws = stored.header.draws
@@ -112,7 +112,7 @@ export class Firing implements Guard, AttemptMark {
     const { method } = this.#reminder
     const attempts = this.#reminder.attempts + 1
     if (isLastAttempt(environment, type, method, attempts, error)) {
-      addDeadLetter(environment, batch, this.#address, { source: this.#source, method, args: this.#stored.text }, error)
+      addDeadLetter(environment, batch, this.#address, { source: this.source, method, args: this.#stored.text }, error)
       this.recordResult(batch)
     } else {
       const waitMs = retryDelayMs(environment, this.#address, { identity: this.identity, method }, attempts, error)

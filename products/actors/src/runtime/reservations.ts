@@ -14,6 +14,8 @@ import { type ActorAddress, peerSuffix } from '../storage/keys.ts'
 import { addMessage } from '../storage/outbox.ts'
 import type { Records } from '../storage/records.ts'
 
+type RoutedMessage = SentMessage & { readonly sender: ActorAddress; readonly holders?: readonly string[] }
+
 interface Reservation {
   readonly channel: string
   readonly sequence: number
@@ -28,18 +30,12 @@ export class Reservations {
   readonly #ofTurns = new Map<object, ReadonlyMap<number, Reservation>>()
   readonly #channels = new Map<string, Channel>()
 
-  /** Adds the messages of a run's turn to a batch, and ends those of its reservations that they do not keep. */
-  addMessages(
-    batch: Batch,
-    records: Records,
-    sender: ActorAddress,
-    turn: object,
-    messages: readonly SentMessage[],
-  ): void {
+  /** Adds the messages of a turn to a batch, and ends those of its reservations that they do not keep. */
+  addMessages(batch: Batch, records: Records, turn: object, messages: readonly RoutedMessage[]): void {
     const known = this.#ofTurns.get(turn)
     const kept = new Map<number, Reservation>()
     for (const message of messages) {
-      const { reservation = -1, isPending, target } = message
+      const { reservation = -1, isPending, target, sender } = message
       const sequence = known?.get(reservation)?.sequence ?? batch.nextSequence()
       if (isPending) kept.set(reservation, { channel: channelOf(sender, peerSuffix(target)), sequence })
       else addMessage(batch, records, sender, message, sequence)

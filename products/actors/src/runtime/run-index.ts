@@ -8,6 +8,7 @@
 
 import { actorLimits } from '../api/limits.ts'
 import type { RunStatus } from '../api/types.ts'
+import { isPublic } from '../failure.ts'
 import type { Outcome } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 import { type ActorAddress, runIndexKey, runIndexKeyspace } from '../storage/keys.ts'
@@ -36,7 +37,7 @@ export function addFinishedRun({ environment, batch, address, id, header }: Stor
   }
   if (config.runRetention === 0) return
   const { method, version, startedAt, stepCount, steps } = describeRun(records, address, id, header, Infinity)
-  const status: RunStatus = 'error' in outcome ? 'cancelled' : 'done'
+  const status: RunStatus = 'error' in outcome && !isPublic(outcome.error) ? 'cancelled' : 'done'
   const error = 'error' in outcome ? (header.failure ?? outcome.error).message : undefined
   let finished: FinishedRun = { method, version, status, startedAt, endedAt: batch.now, stepCount, error, steps }
   let result = 'result' in outcome ? outcome.result : ''

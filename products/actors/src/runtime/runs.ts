@@ -7,6 +7,7 @@ import { routingErrors } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
 import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
+import { decodeValue, packValue } from '../api/json.ts'
 import type { FoundRun, RunInfo } from '../api/types.ts'
 import { digest } from '../digest.ts'
 import { asTerminal } from '../failure.ts'
@@ -116,6 +117,10 @@ export class Runs {
     if (outcome === undefined) throw actorErrors.run_cancelled({ actor, run: id })
     if (outcome instanceof Error) throw outcome
     return resultOf(outcome)
+  }
+
+  hasCaller(actor: ActorName, id: string): boolean {
+    return this.#callers.has(`${labelOf(actor)}\0${id}`)
   }
 
   onEnded(actor: ActorName, id: string, outcome: Outcome): void {
@@ -253,6 +258,14 @@ export class Runs {
     throw actorErrors.bad_argument({ name: 'the dead letter', expected: 'that of a run which has not been replaced' })
   }
 
+  /** Gives the signal of a dead letter to the run that now has its id. Throws `actors.no_such_run`. */
+  resendSignal(batch: Batch, address: ActorAddress, args: string): void {
+    const [id, name, value] = decodeValue(args) as [string, string, unknown]
+    const run = StoredRun.find(this.#environment, batch, address, id)
+    if (run === undefined) throw actorErrors.no_such_run({ actor: labelOf(address), run: id })
+    run.signal(name, packValue(value))
+  }
+
   /** Changes a run in a batch of its own. Returns whether it exists. */
   change(address: ActorAddress, id: string, change: (run: StoredRun) => void): boolean {
     const batch = new Batch(this.#environment)
@@ -317,6 +330,7 @@ function leftRunning(): Error {
 /** The job of one turn of a stored run. */
 class NextTurn implements Guard, AttemptMark {
   readonly identity: string
+  readonly source: string
   readonly dueAt: number
   readonly isOwnWork = true
   readonly job: Job & { readonly run: RunJob }
@@ -332,6 +346,7 @@ class NextTurn implements Guard, AttemptMark {
     this.#address = address
     this.#id = id
     this.identity = `run ${sequence}`
+    this.source = runSource + id
     this.dueAt = dueAt
     const run = {
       id,

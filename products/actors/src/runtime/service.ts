@@ -30,8 +30,16 @@ import {
 } from '../protocol.ts'
 import type { EventsReply, EventsRequest } from '../protocol-clients.ts'
 import { eraseSome } from '../storage/erasure.ts'
-import { ActorAddress, dueKeyOf, dueKeyspace, parseDueKey, sequencesPerRevision } from '../storage/keys.ts'
-import { Records } from '../storage/records.ts'
+import {
+  ActorAddress,
+  channelTag,
+  dueKeyOf,
+  dueKeyspace,
+  parseDueKey,
+  parsePeer,
+  sequencesPerRevision,
+} from '../storage/keys.ts'
+import { keyOf, Records } from '../storage/records.ts'
 import { sweepIndexes } from '../storage/sweep.ts'
 import { Acknowledgements, acknowledge } from './acknowledgements.ts'
 import { Activations } from './activations.ts'
@@ -39,7 +47,7 @@ import { Admission } from './admission.ts'
 import { CallOrder } from './call-order.ts'
 import { Connections, listConnections } from './connections.ts'
 import { listDeadLetters, settleDeadLetter } from './dead-letters.ts'
-import { type ActorObserver, type Environment, resume } from './environment.ts'
+import { type ActorObserver, assertFormat6, type Environment, resume } from './environment.ts'
 import { EventPolls } from './events.ts'
 import type { Job } from './job.ts'
 import { KeyReads } from './key-reads.ts'
@@ -160,6 +168,7 @@ export class ActorService implements Service<ActorRequest> {
         return runs()
       },
       keyReads: new KeyReads(),
+      assertFormat6: () => assertFormat6(shard.router),
       onScheduled: (dueKey) => this.#scheduler.onScheduled(dueKey),
       onEvents: (actor) => this.#polls.onEvents(actor),
       onDismissed: (actor, connection) => this.#connections.dismiss(actor, connection),
@@ -289,9 +298,16 @@ export class ActorService implements Service<ActorRequest> {
    * When the next reminder or retry is due, or Infinity if there is none. Tests use it to advance a simulated clock.
    */
   nextDueAt(): number {
-    const { records, shard } = this.#environment
-    const [key] = records.keys(dueKeyspace, { gte: dueKeyOf(shard.clock.now() + 1, Buffer.alloc(0)), limit: 1 })
-    return key === undefined ? Number.POSITIVE_INFINITY : parseDueKey(key).dueAt
+    const { records, shard, owner } = this.#environment
+    for (const record of owner.range(dueKeyspace, { gte: dueKeyOf(shard.clock.now() + 1, Buffer.alloc(0)) })) {
+      const { dueAt, timerKey } = parseDueKey(keyOf(record))
+      // While a message waits for a run, the timer of its channel only asks about it again.
+      const { suffix } = ActorAddress.parse(timerKey)
+      const isStalled = records.get('timers', timerKey)?.header.tried !== undefined
+      const receiver = isStalled ? this.#activations.find(parsePeer(suffix.slice(channelTag.length))) : undefined
+      if (!receiver?.mailbox.newcomers.some((attempt) => attempt.isStalled)) return dueAt
+    }
+    return Number.POSITIVE_INFINITY
   }
 
   /**

@@ -4,26 +4,25 @@
  * Invariants:
  * 1. A run has a timer, unless it waits only for signals without a timeout. A turn that starts too early only waits again.
  * 2. A run ends in one batch with its receipt. One that fails stays, with its journal, for as long as its dead letter.
- * 3. A signal is taken by a wait, passed to the run that starts anew under the same id, or reported.
+ * 3. A signal is taken by a wait, passed to the run that starts anew under the same id, or kept as a dead letter.
  */
 
 import type { OrbitError } from '@orbitkv/base'
 import { toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
-import type { RunChange } from '../code.ts'
+import type { OutgoingMessage } from '../code.ts'
 import { digest, randomKey } from '../digest.ts'
-import { shownCharsMax } from '../failure.ts'
-import type { HostedType } from '../hosted-type.ts'
+import { isPublic } from '../failure.ts'
 import { type Checkpoint, type Continuation, isBulkRead } from '../journal-types.ts'
 import { labelOf, type Outcome } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 import { pagesOf, stepKey } from '../storage/journal.ts'
-import { type ActorAddress, keyspaces, runTag } from '../storage/keys.ts'
+import { type ActorAddress, keyspaces, runTag, sequenceOf } from '../storage/keys.ts'
 import type { Run, Step, Stored } from '../storage/records.ts'
 import { cancelChildren, tellParent } from './children.ts'
-import { addDeadLetter, retryDelayMs } from './dead-letters.ts'
-import type { Environment } from './environment.ts'
+import { addDeadLetter, addSignalLetter, retryDelayMs } from './dead-letters.ts'
+import { type Environment, hasFormat6 } from './environment.ts'
 import { interruptions, OpenEntries, type StepFilter } from './open-entries.ts'
 import { addFinishedRun, deleteFinishedRuns, relist } from './run-index.ts'
 import { isCancelledEarly, isRefusing, phaseOf, type RunPhase, runAfter } from './run-states.ts'
@@ -34,6 +33,7 @@ type NewRun = Pick<
   Run,
   'method' | 'version' | 'isStarted' | 'caller' | 'connection' | 'receipt' | 'seed' | 'isExclusive' | 'holders'
 >
+type Started = Omit<NonNullable<Run['successor']>, 'sequence'>
 type Signal = Stored<'signals'> & { readonly key: Buffer }
 
 /**
@@ -71,7 +71,10 @@ export class StoredRun {
   isAsleepInQueue = false
   /** Whether a cancellation ends it in this batch, without a word to its method. */
   isEndedUntold = false
+  /** The messages that its method sends in this batch. */
+  sent: readonly OutgoingMessage[] = []
   readonly #args: string
+  #isDeleted = false
   #entries: OpenEntries | undefined
   #change: 'none' | 'updated' | 'removed' = 'none'
   #outcome: Outcome | undefined
@@ -103,9 +106,13 @@ export class StoredRun {
     const previous = runsOfBatch.get(batch)!.get(`${actor}\0${id}`)
     if (old !== undefined && old.header.failure === undefined) throw actorErrors.run_exists({ actor, run: id })
     if (old !== undefined) {
+      old.update({ successor: undefined })
       old.#remove()
       old.report(actorErrors.run_replaced({ actor, run: id }))
-    } else if (environment.records.count('runs', address.range()) + runsOfBatch.get(batch)!.size >= runsMax) {
+    } else if (
+      !previous &&
+      environment.records.count('runs', address.range()) + runsOfBatch.get(batch)!.size >= runsMax
+    ) {
       throw actorErrors.too_large({ what: actor, max: runsMax, unit: 'runs' })
     }
     const header = {
@@ -120,21 +127,31 @@ export class StoredRun {
       interruptions: 0,
     }
     const created = new StoredRun(environment, batch, address, id, { header, text: args })
-    if (previous !== undefined && 'result' in (previous.#outcome ?? {})) created.#signals = previous.#signals.splice(0)
+    if (previous !== undefined) {
+      const since = previous.header.successor?.sequence ?? ('result' in (previous.#outcome ?? {}) ? 0 : Infinity)
+      created.#signals = previous.#signals.filter(({ key }) => sequenceOf(key) > since)
+      previous.#signals = previous.#signals.filter(({ key }) => sequenceOf(key) <= since)
+    }
     created.isNew = true
     created.wake(batch.now)
     return created
   }
 
+  /** Implements `ctx.start`. */
+  static start(environment: Environment, batch: Batch, address: ActorAddress, id: string, run: Started): void {
+    const header = { method: run.method, version: run.version, isStarted: true as const, holders: [] }
+    const created = StoredRun.create(environment, batch, address, id, header, run.args)
+    created.queue(created.header.sequence)
+  }
+
   /**
    * Whether the run has ended in this batch with a cancellation of which its method knows nothing. It then counts as cancelled, and
-   * must not start anew under its id. An exclusive run never
-   * starts anew after a cancellation.
+   * must not start anew under its id. An exclusive run never starts anew after a cancellation, nor does one with a successor.
    */
   static cancelsRestart(batch: Batch, address: ActorAddress, id: string): boolean {
     const ended = runsOfBatch.get(batch)?.get(`${labelOf(address)}\0${id}`)
     if (ended === undefined || !('result' in (ended.#outcome ?? {}))) return false
-    const isFinal = ended.phase !== 'active' && ended.isExclusive
+    const isFinal = ended.phase !== 'active' && (ended.isExclusive || ended.header.successor !== undefined)
     if (ended.phase !== 'cancelling' && ended.phase !== 'cancelledAgain' && !isFinal) return false
     ended.#outcome = { error: toPlainError(ended.cancellation) }
     return true
@@ -146,7 +163,7 @@ export class StoredRun {
       const run = StoredRun.find(environment, batch, address, key.toString('utf8', address.prefix.length))
       if (run !== undefined) run.#close({ error: toPlainError(run.cancellation) })
     }
-    for (const run of runsOfBatch.get(batch)?.values() ?? []) run.#outcome = undefined
+    for (const run of runsOfBatch.get(batch)?.values() ?? []) run.#isDeleted = true
     deleteFinishedRuns(environment.records, batch, address)
   }
 
@@ -295,6 +312,8 @@ export class StoredRun {
       this.wake(this.retryAt(this.header.interruptions, error))
     } else if (this.isCancelledEarly) {
       this.end({ error: toPlainError(this.cancellation) })
+    } else if (isPublic(error) && (this.header.receipt || this.environment.runs.hasCaller(this.address, this.id))) {
+      this.end({ error: toPlainError(error) })
     } else {
       const { method, receipt } = this.header
       const given = { source: runSource + this.id, method, args: this.#args }
@@ -354,6 +373,8 @@ export class StoredRun {
     const { cancellation } = this
     const type = registry.find(this.address.type)
     const hasWaited = stepCount > 0
+    // Deleting a failed run makes way for its successor. Any other cancellation is meant for both.
+    if (failure === undefined || keepsFailed) this.update({ successor: undefined })
     const hasCode = (hasWaited || sent.length > 0) && type?.hasMethod(method)
     const isOver = failure === undefined ? !hasCode : !keepsFailed
     if (isOver) {
@@ -481,11 +502,14 @@ export class StoredRun {
     const { environment, batch, address } = this
     const { receipt } = this.header
     if (receipt !== undefined) {
-      const { identity, fingerprint, retainMs, parent } = receipt
+      const { identity, fingerprint, parent } = receipt
+      // A parent reads the outcome only after the message of the end, which may wait for as long as any.
+      const retainMs = Math.max(receipt.retainMs, parent ? messageMs : 0)
       const key = address.key(identity)
       if ('error' in outcome) batch.put('receipts', key, { fingerprint, ...outcome }, '', retainMs)
       else batch.put('receipts', key, { fingerprint }, outcome.result, retainMs)
-      if (parent !== undefined) tellParent(this, parent, outcome)
+      // The end follows the method's last messages.
+      if (parent !== undefined) batch.beforeWrite(() => tellParent(this, parent, outcome))
     }
     batch.afterWrite(() => environment.runs.onEnded(address, this.id, outcome))
   }
@@ -520,8 +544,10 @@ export class StoredRun {
       this.environment.runs.wide.onWritten(address, id, cached)
     })
     if (isRemoved) {
-      if (this.#outcome !== undefined) addFinishedRun(this, this.#outcome)
-      if (this.#signals.length > 0) this.#reportSignals()
+      const { successor } = this.header
+      if (this.#outcome !== undefined && !this.#isDeleted) addFinishedRun(this, this.#outcome)
+      if (successor !== undefined && !this.#isDeleted) StoredRun.start(this.environment, batch, address, id, successor)
+      for (const signal of this.#signals) this.#giveUp(signal)
       return
     }
     for (const { key, header, text } of this.#signals) batch.put('signals', key, header, text)
@@ -534,35 +560,12 @@ export class StoredRun {
     batch.put('runs', address.key(id), this.header, this.#args)
   }
 
-  #reportSignals(): void {
-    const { address, id } = this
-    const all = new Set(this.#signals.map(({ key }) => key.toString('utf8', address.prefix.length).split('\0')[1]))
-    const names = [...all].join(', ').slice(0, shownCharsMax)
-    this.report(actorErrors.signals_dropped({ actor: labelOf(address), run: id, count: this.#signals.length, names }))
-  }
-}
-
-/** Applies a method's `ctx.start`, `ctx.notify` and `ctx.cancelRun`. */
-export function changeRuns(
-  environment: Environment,
-  batch: Batch,
-  address: ActorAddress,
-  type: HostedType,
-  changes: readonly RunChange[],
-): void {
-  let stopped: string | undefined
-  for (const change of changes) {
-    if (change.kind === 'start' && StoredRun.cancelsRestart(batch, address, change.run)) stopped = change.run
-    if (change.run === stopped) continue
-    const run = StoredRun.find(environment, batch, address, change.run)
-    if (change.kind === 'start') {
-      if (!change.replace && run?.header.failure)
-        throw actorErrors.run_failed({ actor: labelOf(address), run: change.run })
-      const header = { method: change.method, version: type.version, isStarted: true as const, holders: [] }
-      const created = StoredRun.create(environment, batch, address, change.run, header, change.args)
-      created.queue(created.header.sequence)
-    } else if (change.kind === 'cancel') run?.cancel(true)
-    else if (run !== undefined) run.signal(change.name, change.value)
-    else throw actorErrors.no_such_run({ actor: labelOf(address), run: change.run })
+  /** The deletion of an actor removes its dead letters too. */
+  #giveUp({ key, text }: Signal): void {
+    const { environment, batch, address, id } = this
+    const [, name] = key.toString('utf8', address.prefix.length).split('\0')
+    const error = actorErrors.signals_dropped({ actor: labelOf(address), run: id, name })
+    if (this.#isDeleted || !hasFormat6(environment.shard.router)) this.report(error)
+    else addSignalLetter(environment, batch, address, [id, name, text], error)
   }
 }

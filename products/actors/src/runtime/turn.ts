@@ -39,12 +39,12 @@ import { Batch } from '../storage/batch.ts'
 import { readJournal } from '../storage/journal.ts'
 import { Records, type Run } from '../storage/records.ts'
 import type { Activation } from './activation.ts'
-import { getKey, listKeys, readKeys, readReminders } from './actor-keys.ts'
+import { getKey, listKeys, readKeys, readReminders, readState } from './actor-keys.ts'
 import type { Attempt } from './attempt.ts'
 import { CallKeys } from './call-keys.ts'
 import { originOf } from './call-origin.ts'
 import { refusesCall } from './cancelled-calls.ts'
-import { type Environment, isFailure, resume } from './environment.ts'
+import { type Environment, hasFormat6, isFailure, resume } from './environment.ts'
 import { newestSequence } from './events.ts'
 import type { Job } from './job.ts'
 import { isSharedJob } from './job-checks.ts'
@@ -69,11 +69,12 @@ export class ShardTurn implements TurnHost {
   readonly isShared: boolean
   /** The targets of its nested calls in flight. */
   readonly callees: ActorName[] = []
-  /** Whether the actor has a state record. */
-  isStored = false
+  /** The actor's state record, as the turn has last read it. */
+  state: StoredState | undefined
   hasCalled = false
   hasListedConnections = false
   hasListedRuns = false
+  hasListedReminders = false
   /** How many of its nested calls have ended. */
   replyCount = 0
   wasSuspended = false
@@ -189,6 +190,7 @@ export class ShardTurn implements TurnHost {
         isShared: this.isShared || undefined,
         trial: this.isShared ? this.#attempt.trial : undefined,
         draws: this.#draws,
+        isFormat5: !hasFormat6(this.#environment.shard.router) || undefined,
       },
       this,
     )
@@ -268,6 +270,7 @@ export class ShardTurn implements TurnHost {
 
   reminders(name?: string): [string, ReminderChange][] {
     this.#enter()
+    this.hasListedReminders = true
     return [...readReminders(this.#records, this.#activation.address, name)]
   }
 
@@ -402,13 +405,13 @@ export class ShardTurn implements TurnHost {
   }
 
   readState(): StoredState | undefined {
-    const stored = this.#environment.records.get('states', this.#activation.address.prefix)
-    this.isStored = stored !== undefined
+    const stored = readState(this.#environment, this.#environment.records, this.#activation.address)
+    this.state = stored
     const { mark, onPosition } = this.#job
     if (this.#instance === undefined)
       this.#draws = mark?.draw?.({ seed: randomKey(), time: this.#environment.owner.now() })
     if (onPosition && this.isShared) this.position = newestSequence(this.#environment.records, this.#activation.address)
-    return stored && { version: stored.header, text: stored.text }
+    return stored
   }
 
   readJournal(): void {

@@ -4,6 +4,7 @@
  */
 
 import { assert } from '@orbitkv/base'
+import { typesMarker } from '../api/bytes.ts'
 import { actorErrors } from '../api/errors.ts'
 import { disconnectEvent, type TurnResult } from '../code.ts'
 import type { HostedType } from '../hosted-type.ts'
@@ -44,6 +45,7 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: ShardTurn | undef
   // While the turn did not hold the lock, a duplicate of the job may have finished.
   const recorded = (turn?.wasSuspended || turn?.isShared) && !guard?.isOwnWork ? guard?.find() : undefined
   if (recorded !== undefined) return resultOf(recorded)
+  if (result[0] === typesMarker) environment.assertFormat6()
   const isRead = state === undefined && effects === undefined && !deletesActor && !turn?.hasCalled
   if (effects?.runs.length) assertTimely(attempt, turn!, outcome)
   const batch = batchOf(environment, job)
@@ -52,7 +54,7 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: ShardTurn | undef
   if (!(isRead && attempt.isOnlyCopy)) guard?.recordResult(batch, result, isRead)
   else if (guard !== undefined) environment.order.onUnrecorded(guard.identity)
   const position = job.onPosition && (turn?.position ?? newestSequence(environment.records, attempt.activation.address))
-  write(attempt, batch, turn, outcome)
+  write(attempt, batch, turn, outcome, run)
   if (position !== undefined) job.onPosition!(batch.lastEvent ?? position)
   turn?.acknowledgeCalls()
   if (outcome.dropped !== undefined) {
@@ -93,7 +95,7 @@ export function writeCheckpoint(
   if (checkpoint.activity === 'idle' && run.header.calledAs !== undefined) run.update({ calledAs: undefined })
   if (checkpoint.earlyResults !== undefined) {
     for (const early of checkpoint.earlyResults) run.entries.keepResult(early)
-    write(attempt, batch, turn, checkpoint.changes)
+    write(attempt, batch, turn, checkpoint.changes, run)
     return { outcomes: [], starts: [], isAlone: false, dueAt: undefined }
   }
   // Between its steps, a run moves to a new module, and lets its shard stop.
@@ -104,7 +106,7 @@ export function writeCheckpoint(
   if (checkpoint.ends.some(({ outcome }) => 'error' in outcome)) run.repeatCalls(job.run!.lastCalls.keys)
   for (const { index, outcome } of checkpoint.ends) job.run?.stepCalls.onEnd(run, index, 'result' in outcome)
   const continuation = run.advance(checkpoint, tenure, turn.type.timeoutMs)
-  write(attempt, batch, turn, checkpoint.changes)
+  write(attempt, batch, turn, checkpoint.changes, run)
   turn.stored?.onWritten(run.header)
   for (const { index } of continuation?.starts ?? [])
     job.run?.stepCalls.onStart(index, run.entries.all.get(index)!.header)
@@ -118,7 +120,7 @@ export function writeCheckpoint(
 export function createRun(attempt: Attempt, batch: Batch, { version }: HostedType, seed: string): StoredRun {
   const { activation, job, runId } = attempt
   const { guard, method, args, caller, connection } = job
-  const { parent, isCancelled, holders = [] } = job.origin ?? {}
+  const { parent, isCancelled, holders = job.holders ?? [] } = job.origin ?? {}
   if (parent !== undefined && isCancelled) throw actorErrors.run_cancelled({ actor: labelOf(parent), run: parent.run })
   const receipt = guard?.recordRun?.(batch, runId)
   if (receipt === undefined) guard?.recordResult(batch, '')
@@ -157,12 +159,18 @@ function batchOf(environment: Environment, { traceparent, tracestate, traceHops 
   return batch
 }
 
-function write(attempt: Attempt, batch: Batch, turn: ShardTurn | undefined, changes: TurnResult): void {
+function write(
+  attempt: Attempt,
+  batch: Batch,
+  turn: ShardTurn | undefined,
+  changes: TurnResult,
+  run?: StoredRun,
+): void {
   const { activation } = attempt
   const { environment, address } = activation
   const { state, effects, deletesActor } = changes
   assert(activation.mailbox.holder === attempt || turn?.isShared === true, 'only a shared turn writes without the lock')
-  if (turn !== undefined) addChanges(batch, environment, address, turn, changes)
+  if (turn !== undefined) addChanges(batch, environment, address, turn, changes, run)
   batch.write()
   if (state !== undefined || deletesActor || effects?.keys.length) activation.writes++
   if (effects?.events.length) environment.onEvents(address)

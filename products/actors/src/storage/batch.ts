@@ -14,6 +14,8 @@ import { encodeRecord, formatOf, type Headers, type Records, type Table, type Ti
 export interface BatchTarget {
   readonly owner: ShardOwner
   readonly records: Records
+  /** Throws unless every node reads format 6. */
+  assertFormat6(): void
   /** Called after the write, for each new entry of the due index. */
   onScheduled(dueKey: Buffer): void
 }
@@ -54,6 +56,7 @@ export class Batch {
 
   put<Name extends Table>(table: Name, key: Buffer, header: Headers[Name], text = '', ttlMs?: number): void {
     const format = formatOf(table, header, text)
+    if (format === 6) this.#target.assertFormat6()
     const options = ttlMs === undefined ? undefined : { expiresAt: this.now + ttlMs }
     this.#changes.push(putChange(keyspaces[table], key, encodeRecord(format, header, text), options))
   }

@@ -8,11 +8,11 @@ import { decodeText } from '@orbitkv/bytes'
 import { type At, engineErrors, type Range, type RecordView } from '@orbitkv/engine'
 import type { PlainError } from '@orbitkv/routing'
 import type { ShardOwner } from '@orbitkv/store'
-import { bytesMarker } from '../api/bytes.ts'
+import { bytesMarker, typesMarker } from '../api/bytes.ts'
 import type { FoundRun, RunName, RunSummary, StepInfo } from '../api/types.ts'
 import { type Draws, disconnectEvent } from '../code.ts'
 import type { SentCall } from '../journal-types.ts'
-import type { Outcome, Parent, Trace } from '../protocol.ts'
+import type { Message, Outcome, Parent, Trace } from '../protocol.ts'
 import { keyspaces } from './keys.ts'
 
 /**
@@ -71,6 +71,8 @@ export interface Run {
   readonly holders?: readonly string[] | undefined
   /** The identity of the job that became this run, if that made nested calls, until no branch is busy. See `Idempotency.formerKey`. */
   readonly calledAs?: string | undefined
+  /** The run that starts under its id when this cancelled one has ended. It gets the signals above `sequence`. */
+  readonly successor?: (Pick<Run, 'method' | 'version' | 'sequence'> & { readonly args: string }) | undefined
   readonly startedAt: number
   readonly caller?: string | undefined
   readonly connection?: string | undefined
@@ -140,11 +142,11 @@ export interface Step extends Omit<StepInfo, 'error' | 'preview'> {
 }
 
 export interface Headers {
-  /** The state's version. */
-  readonly states: number
+  /** The state's version, and from format 6 on the properties that it has been given and calls have removed. */
+  readonly states: number | readonly [version: number, ...removed: string[]]
   readonly keys: null
   readonly timers: Timer
-  readonly outbox: { readonly method: string; readonly time: number; readonly trace?: Trace | undefined }
+  readonly outbox: Omit<Message, 'sequence' | 'args'>
   /**
    * For one sender: the sequence number of the last processed message, the number of failed attempts of the next one,
    * and whether an attempt is in progress.
@@ -213,10 +215,15 @@ export interface Stored<Name extends Table> {
 
 /**
  * Returns the lowest format version whose readers understand the record. A superjson value or an event for one
- * connection needs 2, and bytes, an erasure or the event that ends a connection need 3. Runs need 4, or 5 once they have pages.
+ * connection needs 2, and bytes, an erasure or the event that ends a connection need 3. Runs need 4, or 5 once they have pages. The
+ * rest needs 6.
  */
 export function formatOf(table: Table, header: Headers[Table], text: string): number {
-  const { name, to, isErasure, run, pages } = (header ?? {}) as Partial<Headers['events'] & Timer & Run>
+  const { name, to, isErasure, run, pages, successor, holders } = (header ?? {}) as Partial<
+    Headers['events'] & Timer & Run
+  >
+  if (text[0] === typesMarker || successor || Array.isArray(header) || (table === 'outbox' && holders)) return 6
+  if (table === 'steps' && text[0] === '~' && text.includes('["custom","StandIn"]')) return 6
   if (pages !== undefined || table === 'pages' || table === 'finishedRuns') return 5
   if (table === 'steps' && text[0] === '~') return 5
   if (run !== undefined || runTables.has(table)) return 4
@@ -277,8 +284,8 @@ export function keyOf({ bytes, keyStart, keyBytes }: RecordView): Buffer {
 
 function decodeRecord<Name extends Table>(table: Name, { bytes, valueStart, valueBytes }: RecordView): Stored<Name> {
   const formatMax = runTables.has(table) ? 5 : table === 'timers' || table === 'receipts' ? 4 : 3
-  if (bytes[valueStart] < 1 || bytes[valueStart] > formatMax) {
-    throw engineErrors.newer_format({ path: 'an actor record', found: bytes[valueStart], known: formatMax })
+  if (bytes[valueStart] < 1 || (bytes[valueStart] > formatMax && bytes[valueStart] !== 6)) {
+    throw engineErrors.newer_format({ path: 'an actor record', found: bytes[valueStart], known: 6 })
   }
   const value = decodeText(bytes.subarray(valueStart + 1, valueStart + valueBytes))
   const newline = value.indexOf('\n')

@@ -10,7 +10,7 @@ import {
   type RunName,
   runStatuses,
   type TypeInfo,
-  unpackBytes,
+  unpackBody,
 } from '@orbitkv/actors'
 import * as v from 'valibot'
 import * as fields from '../fields.ts'
@@ -24,6 +24,7 @@ import {
   optionalText,
   statuses,
   textOf,
+  types,
   typesReply,
   writeQuery,
 } from './requests.ts'
@@ -138,7 +139,7 @@ export function runRoutes(gateway: ActorGateway): Route[] {
       path: `${path}/latest`,
       name: 'findRun',
       summary: 'Show the steps of a run, or the steps and result of the last finished run with its id',
-      reply: v.object({ run: v.optional(listed), bytes }),
+      reply: v.object({ run: v.optional(listed), bytes, types }),
       statuses,
       handle: async (request) => ({ json: packBytes({ run: await gateway.runs.find(runOf(request, 'get')) }) }),
     }),
@@ -156,8 +157,8 @@ export function runRoutes(gateway: ActorGateway): Route[] {
       path: `${path}/signal`,
       name: 'signalRun',
       summary: 'Send a signal to a run',
-      body: v.strictObject({ name: v.string(), value: v.optional(v.unknown()), bytes }),
-      handle: (request) => change(request, unpackBytes(request.body)),
+      body: v.strictObject({ name: v.string(), value: v.optional(v.unknown()), bytes, types }),
+      handle: (request) => change(request, unpackBody(request.body)),
     }),
     route({
       ...changing,

@@ -5,7 +5,7 @@
 
 import { hash } from 'node:crypto'
 import { currentRequest, recordedKeyBytesMax } from '@orbitkv/access'
-import { type ActorGateway, actorErrors, type EventStep, isLoginRefusal, packBytes, unpackBytes } from '@orbitkv/actors'
+import { type ActorGateway, actorErrors, type EventStep, isLoginRefusal, packBytes, unpackBody } from '@orbitkv/actors'
 import { hasCode, messageOf } from '@orbitkv/base'
 import type { RequestHead } from '@orbitkv/wire'
 import * as v from 'valibot'
@@ -23,6 +23,7 @@ import {
   senderOf,
   statuses,
   textOf,
+  types,
   writeQuery,
 } from './requests.ts'
 
@@ -43,7 +44,7 @@ const calling = {
   body: v.pipe(
     v.unknown(),
     v.check((body) => !Array.isArray(body), 'expected {"args": [...]}'),
-    v.strictObject({ args, bytes }),
+    v.strictObject({ args, bytes, types }),
   ),
   statuses,
 } as const
@@ -66,7 +67,7 @@ export function callRoutes(gateway: ActorGateway): Route[] {
       path: '/v1/actors/{type}/{id}/{method}',
       name: 'callActor',
       summary: 'Call a method of an actor',
-      reply: v.object({ result: v.optional(v.unknown()), position: v.optional(v.string()), bytes }),
+      reply: v.object({ result: v.optional(v.unknown()), position: v.optional(v.string()), bytes, types }),
       async handle(request) {
         const { type, id } = authorized(request, 'orbit.actor', 'write')
         const method = methodOf(request)
@@ -77,7 +78,7 @@ export function callRoutes(gateway: ActorGateway): Route[] {
           type,
           id,
           method,
-          unpackBytes(request.body).args,
+          unpackBody(request.body).args,
           onPosition ? { ...options, onPosition } : options,
         )
         return { json: packBytes(position === undefined ? { result } : { result, position }) }
@@ -91,7 +92,7 @@ export function callRoutes(gateway: ActorGateway): Route[] {
       reply: 'events',
       handle(request) {
         const { type, id } = authorized(request, 'orbit.actor', 'write')
-        const call = gateway.stream(type, id, methodOf(request), unpackBytes(request.body).args, callOptionsOf(request))
+        const call = gateway.stream(type, id, methodOf(request), unpackBody(request.body).args, callOptionsOf(request))
         return { events: () => callEvents(call) }
       },
     }),

@@ -64,6 +64,8 @@ export const optionalText = v.optional(v.string())
 export const args = v.optional(v.array(v.unknown()))
 /** The paths of the strings that are bytes in base64, such as `[["args", 0]]`. */
 export const bytes = v.exactOptional(v.array(v.array(v.union([v.string(), v.number()]))))
+/** The type and then the path of each value that JSON lacks, such as `[["Date", "args", 0]]`. */
+export const types = bytes
 export const names = v.array(v.string())
 export const typesReply = v.object({
   types: v.array(

@@ -3,7 +3,7 @@
  * them, and requests.ts explains how ACL rules apply.
  */
 
-import { type ActorGateway, actorLimits, packBytes, type TypeInfo, unpackBytes } from '@orbitkv/actors'
+import { type ActorGateway, actorLimits, packBytes, type TypeInfo, unpackBody } from '@orbitkv/actors'
 import * as v from 'valibot'
 import * as fields from '../fields.ts'
 import { type ApiRequest, type Route, route } from '../route.ts'
@@ -21,6 +21,7 @@ import {
   optionalText,
   statuses,
   textOf,
+  types,
   typesReply,
   writeQuery,
 } from './requests.ts'
@@ -85,15 +86,16 @@ function typeRoutes(gateway: ActorGateway): Route[] {
         view: optionalText,
         args,
         bytes,
+        types,
         at: v.optional(fields.integer(0, timeMax)),
         cursor: optionalText,
         limit: v.optional(fields.integer(1, actorLimits.pageActorsMax)),
       }),
-      reply: v.object({ ...pageOf(v.object({ id: v.string(), value: v.unknown() })).entries, bytes }),
+      reply: v.object({ ...pageOf(v.object({ id: v.string(), value: v.unknown() })).entries, bytes, types }),
       statuses,
       async handle(request) {
         const { caller } = request
-        const body = unpackBytes(request.body)
+        const body = unpackBody(request.body)
         const type = textOf(request, 'type')
         if (body.ids === undefined) caller.authorizePrefix('get', keyOf(type, body.prefix))
         for (const id of body.ids ?? []) caller.authorize('get', keyOf(type, id))

@@ -1,7 +1,7 @@
 /** `orbit actors`: a client of the HTTP API. */
 
 import { resolve } from 'node:path'
-import { type ActorInfo, type Actors, actorErrors } from '@orbitkv/actors/api'
+import { type ActorInfo, type Actors, actorErrors, packBytes } from '@orbitkv/actors/api'
 import { hasCode } from '@orbitkv/base'
 import { actorsOf, connect } from 'orbitkv/client'
 import { cliErrors } from '../../../errors.ts'
@@ -83,7 +83,8 @@ async function call(context: Context, remote: Actors): Promise<Outcome> {
   const [type, id, method] = required(context, 'TYPE', 'ID', 'METHOD')
   const values = args.operands.slice(4).map((_, index) => parseArgument(args.operand(4 + index)!))
   const idempotencyKey = args.text('idempotency-key')
-  const result = await remote.call(type, id, method, values, idempotencyKey === undefined ? {} : { idempotencyKey })
+  const options = idempotencyKey === undefined ? {} : { idempotencyKey }
+  const { result } = packBytes({ result: await remote.call(type, id, method, values, options) })
   return { document: { result }, lines: result === undefined ? [] : [jsonText(result)] }
 }
 
@@ -102,6 +103,7 @@ function rowsOf(info: ActorInfo): (string | number)[][] {
       'running',
       `${method} for ${Math.round(durationMs)} ms${run === undefined ? '' : `, as run ${run}`}`,
     ]),
+    ...(details?.waiting ?? []).map(({ method, source, reason }) => ['waiting', `${method} (${source}): ${reason}`]),
     ...(details?.runs ?? []).map((run) => ['run', summaryOf(run)]),
     ...(details?.connections ?? []).map(({ caller, since }) => [
       'connection',

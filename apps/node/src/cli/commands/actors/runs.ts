@@ -61,7 +61,11 @@ export function changeRun(how: 'cancel' | 'retry' | 'signal'): Action {
     const run = nameOf(context)
     const value = context.args.operand(5)
     const found = await (how === 'signal'
-      ? runs.signal(run, required(context, 'TYPE', 'ID', 'RUN', 'NAME')[3], value && parseArgument(value))
+      ? runs.signal(
+          run,
+          required(context, 'TYPE', 'ID', 'RUN', 'NAME')[3],
+          value === undefined || (value && parseArgument(value)),
+        )
       : how === 'retry'
         ? runs.retry(run, { force: context.args.on('force') })
         : runs.cancel(run))

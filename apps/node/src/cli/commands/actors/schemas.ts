@@ -33,7 +33,7 @@ export const actorSchemas = {
       lease: optional('object', 'While it is active: node, shard, epoch, grantedAt and expiresAt.'),
       reminders: field('any', 'The first 100 reminders.'),
       deadLetters: field('any', 'The newest 100 dead letters.'),
-      details: optional('any', 'running, runs, connectionCount, connections, keys, outbox and recentCalls.'),
+      details: optional('any', 'running, waiting, runs, connectionCount, connections, keys, outbox and recentCalls.'),
     },
   },
   actorsCall: {
