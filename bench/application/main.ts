@@ -8,9 +8,10 @@ import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
 import { type Findings, joinFindings } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
 import { median } from '../harness/statistics.ts'
+import { type Floor, floorOf } from './floor.ts'
 import { type Layout, orbitkvShop } from './orbitkv.ts'
 import { postgresqlShop } from './postgresql.ts'
-import { type After, type CallName, callNames, openingBalance, type Shop } from './shop.ts'
+import { type After, type CallName, callNames, openingBalance } from './shop.ts'
 import { sqliteShop } from './sqlite.ts'
 
 interface Part extends Layout {
@@ -22,6 +23,8 @@ interface Part extends Layout {
 const parts: Readonly<Record<string, Part>> = {
   served: { place: 'one worker', callers: 32, targets: [2.5, 1] },
   'one-caller': { place: 'one worker', callers: 1, targets: [0.7, 0.5] },
+  'key-patterns': { place: 'one worker', hasKeyPatterns: true, callers: 32 },
+  'one-caller-key-patterns': { place: 'one worker', hasKeyPatterns: true, callers: 1 },
   'many-callers': { place: 'one worker', callers: 128, targets: [2.5, 1] },
   'two-workers': { place: 'two workers', callers: 32, targets: [1.3, 0.7] },
   '16-shards': { place: '16 shards', callers: 32 },
@@ -32,6 +35,11 @@ const parts: Readonly<Record<string, Part>> = {
   embedded: { place: 'embedded', callers: 32 },
 }
 const sides = ['ours', 'theirs'] as const
+/** V8 optimizes the code of a lone call only after about 16,000 of them, and the rate is level for a while before that. */
+const warmCallsMin = 20_000
+const warmWindowsMax = 20
+/** A single window's p99 is decided by whether it has a major collection. */
+const p99Windows = 5
 
 export const application: Bench = {
   name: 'application',
@@ -60,22 +68,24 @@ async function runPart(part: string, options: BenchOptions, after: After): Promi
     ours: await orbitkvShop(release === undefined ? root : checkoutOf(release), parts[part], keys, after),
     theirs: await (place === 'embedded' ? sqliteShop(keys, after) : postgresqlShop(keys, callers, after)),
   }
+  const floor = place === 'one worker' ? await floorOf(keys, after) : undefined
   const roundMs = quick ? 300 : 1000
   const samples = new Samples()
   for (const name of callNames) {
     note(`${part}: ${name}`)
-    // V8 needs this long to compile both of our processes.
-    await measure(shops.ours, name, callers, 3 * roundMs)
-    await measure(shops.theirs, name, callers, roundMs / 2)
+    const contestants = Object.entries({ ...shops, ...(floor?.calls[name] && { floor }) })
+    for (const [, shop] of contestants) await warmUp(shop, name, callers, roundMs, quick ? 2 : warmWindowsMax)
     for (let round = 0; round < rounds; round++) {
-      for (const side of sides) {
-        for (const [figure, value] of Object.entries(await measure(shops[side], name, callers, roundMs)))
+      for (const [side, shop] of contestants) {
+        for (const [figure, value] of Object.entries(await measure(shop, name, callers, roundMs)))
           samples.add(`${side} ${name} ${figure}`, value)
       }
     }
-    for (const side of sides) {
-      const rate = median(samples.of(`${side} ${name} rate`)) / 2
-      samples.add(`${side} ${name} p99`, await p99Ms(shops[side].calls[name], rate, roundMs))
+    for (let window = 0; window < (quick ? 1 : p99Windows); window++) {
+      for (const side of sides) {
+        const rate = median(samples.of(`${side} ${name} rate`)) / 2
+        samples.add(`${side} ${name} p99`, await p99Ms(shops[side].calls[name], rate, roundMs))
+      }
     }
   }
   for (const side of sides) assert.equal(await shops[side].total(), keys * openingBalance, 'transfers keep the total')
@@ -86,10 +96,23 @@ async function runPart(part: string, options: BenchOptions, after: After): Promi
   // A count's ratio grows with the number of records, and would hide the others.
   const averaged = comparisons.filter(({ name }) => name !== 'count')
   const mean = Math.exp(averaged.reduce((sum, { ratio }) => sum + Math.log(ratio.median), 0) / averaged.length)
+  const floors = callNames
+    .filter((name) => floor?.calls[name])
+    .map((name) =>
+      samples.compare({
+        part,
+        unit: 'calls/s',
+        lessIsBetter: false,
+        other,
+        name: `${name}, floor`,
+        ours: `floor ${name} rate`,
+        theirs: `theirs ${name} rate`,
+      }),
+    )
   const figures = { caller: 'caller µs', server: 'server µs', p99: 'p99 ms' }
   return {
     settings: { [part]: `${place}, ${callers} callers, ${keys} records` },
-    comparisons,
+    comparisons: [...comparisons, ...floors],
     limits: [{ part, name: 'geometric mean', unit: 'ratio', value: mean, bound: targets?.[0] ?? 0, isAtMost: false }],
     grids: [
       {
@@ -107,15 +130,32 @@ async function runPart(part: string, options: BenchOptions, after: After): Promi
   }
 }
 
+/** Makes calls until two windows in a row are no more than 5% faster than the best before them. */
+async function warmUp(
+  shop: Floor,
+  name: CallName,
+  callers: number,
+  windowMs: number,
+  windowsMax: number,
+): Promise<void> {
+  let [best, calls, levelWindows] = [0, 0, 0]
+  for (let window = 0; window < windowsMax && (levelWindows < 2 || calls < warmCallsMin); window++) {
+    const { rate } = await measure(shop, name, callers, windowMs)
+    levelWindows = rate > 1.05 * best ? 0 : levelWindows + 1
+    best = Math.max(best, rate)
+    calls += (rate * windowMs) / 1000
+  }
+}
+
 /** The rate of callers that each wait for their last call, and the CPU microseconds of a call on both sides. */
 async function measure(
-  shop: Shop,
+  shop: Floor,
   name: CallName,
   callers: number,
   durationMs: number,
 ): Promise<Record<string, number>> {
   const [own, served, startMs] = [process.cpuUsage(), shop.serverSeconds(), performance.now()]
-  const call = shop.calls[name]
+  const call = shop.calls[name]!
   let count = 0
   const loop = async (): Promise<void> => {
     for (; performance.now() < startMs + durationMs; count++) await call()

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import type * as orbitkv from 'orbitkv'
@@ -19,8 +20,12 @@ export interface Layout {
   readonly place: Place
   /** Whether each tenant is a partition. */
   readonly partitioned?: boolean
+  /** Whether the user's rights name each keyspace. Otherwise it has all rights. */
+  readonly hasKeyPatterns?: boolean
 }
 
+const login = { username: 'shop', password: 'benchmark' }
+const keyPatterns = ['users', 'balances', 'counters', 'events'].map((name) => `~keyspace:${name}:*`)
 const loadedAtOnce = 100
 const serverFlags = {
   'one worker': ['--workers=1'],
@@ -30,13 +35,13 @@ const serverFlags = {
 
 /** `checkout` is the folder of the source that serves and calls. */
 export async function orbitkvShop(checkout: string, layout: Layout, count: number, after: After): Promise<Shop> {
-  const { place, partitioned = false } = layout
+  const { partitioned = false, hasKeyPatterns = false } = layout
   const library: typeof orbitkv = await import(join(checkout, 'apps/orbitkv/src/index.ts'))
   const { openDatabase, structured, tuple, u64, utf8 } = library
   const folder = temporaryFolder('orbit-application-')
   after(folder.remove)
-  const { url, pids } = await startServers(checkout, place, folder.path, after)
-  const db = await openDatabase(url ?? folder.path)
+  const { url, pids } = await startServers(checkout, layout, folder.path, after)
+  const db = await openDatabase(url ?? folder.path, hasKeyPatterns ? login : {})
   after(() => db.close())
   const customers = new Customers(count)
   // The calls are the same in both layouts, so the types treat a tuple as the text that it replaces.
@@ -99,7 +104,7 @@ export async function orbitkvShop(checkout: string, layout: Layout, count: numbe
 
 async function startServers(
   checkout: string,
-  place: Place,
+  { place, hasKeyPatterns }: Layout,
   folder: string,
   after: After,
 ): Promise<{ url?: string; pids: number[] }> {
@@ -112,15 +117,21 @@ async function startServers(
   }
   const flags = [
     '--data',
-    folder,
+    join(folder, 'data'),
     '--json',
     '--http-port=0',
     '--redis-port=0',
     '--metrics-port=0',
     ...serverFlags[place],
   ]
+  const users = join(folder, 'users.acl')
+  writeFileSync(
+    users,
+    `user default off\nuser ${login.username} on >${login.password} ${keyPatterns.join(' ')} +@all\n`,
+  )
   const child = spawn(process.execPath, [...sourceFlags, program, 'serve', ...flags], {
     stdio: ['ignore', 'pipe', 'inherit'],
+    env: { ...process.env, ...(hasKeyPatterns && { ORBIT_REDIS_ACL_FILE: users }) },
   })
   const exited = once(child, 'exit')
   process.prependOnceListener('exit', () => child.kill('SIGKILL'))
