@@ -143,14 +143,11 @@ export function loadWriteGroup(shard: Shard, writes: readonly GroupMember[]): vo
 function plan(shard: Shard, run: readonly (KeyWrite | Increment)[]): Plan {
   const { owner } = shard.store
   const changes: Change[] = []
-  // This throws if two of the writes have the same unique value, and they are then run one at a time.
-  if (run.length > 1)
-    fieldClaimsOf(
-      owner,
-      run.filter((write) => write.op === 'put'),
-    )
+  /** The unique values of the run. Two writes with the same one make it fail, and are then run one at a time. */
+  const claimed = run.length > 1 ? new Set<string>() : undefined
   const planned = run.map((write) => {
-    const { result, change } = write.op === 'increment' ? planIncrement(owner, write) : planKeyWrite(shard, write)
+    const { result, change } =
+      write.op === 'increment' ? planIncrement(owner, write) : planKeyWrite(shard, write, claimed)
     // An earlier write of the run may give up the value, which shows once they are run one at a time.
     if (result.failedCondition > 0 && run.length > 1) checkFieldClaims(owner, [write as KeyWrite], 1, result)
     if (change !== undefined) changes.push(change)
@@ -169,7 +166,7 @@ interface Planned {
   readonly change: Change | undefined
 }
 
-function planKeyWrite(shard: Shard, write: KeyWrite): Planned {
+function planKeyWrite(shard: Shard, write: KeyWrite, claimed: Set<string> | undefined): Planned {
   const { owner } = shard.store
   checkWritable(owner, write)
   const found = write.ifRevision === undefined ? undefined : revisionOf(owner, write)
@@ -177,7 +174,7 @@ function planKeyWrite(shard: Shard, write: KeyWrite): Planned {
     return { result: { revision: found as number, deleted: 0, failedCondition: 0 }, change: undefined }
   if (hasUniqueFields(owner, write)) {
     // The first condition of such a write is its `ifRevision`.
-    const refusal = refusalOf(shard, fieldClaimsOf(owner, [write]), [write], 1)
+    const refusal = refusalOf(shard, fieldClaimsOf(owner, [write], claimed), [write], 1)
     if (refusal !== undefined) return { result: refusal, change: undefined }
   }
   const change = toChange(owner, write)

@@ -44,11 +44,18 @@ export function uniqueFieldsOf(owner: ShardOwner, mutations: readonly Mutation[]
     .join()
 }
 
-/** A claim for each unique value of the records that a write leaves. Throws if two of them collide, or one cannot be indexed. */
-export function fieldClaimsOf(owner: ShardOwner, mutations: readonly Mutation[]): Claim[] {
+/**
+ * A claim for each unique value of the records that a write leaves. Throws if two of them collide, or one cannot be indexed.
+ * `names` has the values of the other writes of a batch, and gets these too.
+ */
+export function fieldClaimsOf(
+  owner: ShardOwner,
+  mutations: readonly Mutation[],
+  // The values of one record are distinct.
+  names: Set<string> | undefined = mutations.length > 1 ? new Set() : undefined,
+): Claim[] {
   const claims: Claim[] = []
   if (!mutations.some((one) => hasUniqueFields(owner, one))) return claims
-  const names = new Set<string>()
   for (const mutation of lastPerKey(mutations)) {
     const { keyspace, key, place } = mutation
     if (mutation.op !== 'put' || keyspace === undefined) continue
@@ -57,7 +64,8 @@ export function fieldClaimsOf(owner: ShardOwner, mutations: readonly Mutation[])
       const index = { name: record.name, version: record.version, isPartial: true }
       for (const claimed of fieldKeysOf(unique, key, mutation.value)) {
         const claim = { keyspace, index, claimed, claimant: key, ...(place && { place }) }
-        if (names.size === names.add(`${record.id} ${toLatin1(claimed)}`).size) throw notUnique(owner, claim)
+        if (names !== undefined && names.size === names.add(`${record.id} ${toLatin1(claimed)}`).size)
+          throw notUnique(owner, claim)
         claims.push(claim)
       }
     }

@@ -21,12 +21,13 @@ interface Stored {
   value?: unknown
 }
 
-/** An index entry that the batch writes. `isPut` reflects its last change. */
+/** A change of an index entry. */
 interface Entry {
   readonly index: StoreIndex
   readonly entry: Uint8Array
-  readonly key: Uint8Array
-  isPut: boolean
+  /** The length of the primary key, with which the entry ends. */
+  readonly keyBytes: number
+  readonly isPut: boolean
   readonly isClaimed: boolean
 }
 
@@ -66,8 +67,10 @@ export class IndexWriter {
   readonly #engine: Engine
   readonly #now: number
   /** Values written earlier in this batch, which the engine does not have yet. */
-  readonly #within = new Map<string, Stored | undefined>()
-  readonly #entries = new Map<string, Entry>()
+  #within: Map<string, Stored | undefined> | undefined
+  /** The first of them, which needs no name unless a second follows. */
+  #first: readonly [Keyspace, Uint8Array, Stored | undefined] | undefined
+  readonly #entries: Entry[] = []
 
   constructor(engine: Engine, now: number) {
     this.#engine = engine
@@ -79,8 +82,9 @@ export class IndexWriter {
     assert(change.kind !== 'delete-range', 'an indexed keyspace is not deleted by range')
     const { keyspace, kind } = change
     const key = change.key.subarray(change.keyStart, change.keyEnd)
-    const name = nameOf(keyspace, key)
-    const before = this.#within.has(name) ? this.#within.get(name) : this.#stored(keyspace, key)
+    if (this.#first !== undefined) this.#within ??= new Map([[nameOf(this.#first[0], this.#first[1]), this.#first[2]]])
+    const name = this.#within === undefined ? '' : nameOf(keyspace, key)
+    const before = this.#within?.has(name) ? this.#within.get(name) : this.#stored(keyspace, key)
     const { value, valueStart, valueEnd } = change
     const length = valueEnd - valueStart
     const decoded = length === value.length ? decodedValues.get(value) : undefined
@@ -102,7 +106,8 @@ export class IndexWriter {
       for (const added of keysWithout(next ?? [], present ?? []))
         this.#addEntryChange(index, indexEntry(added, key), key, true, index.record.fields && claimedPuts.has(change))
     }
-    this.#within.set(name, after)
+    this.#first ??= [keyspace, key, after]
+    this.#within?.set(name, after)
     this.changes.push(change)
   }
 
@@ -136,7 +141,7 @@ export class IndexWriter {
 
   /** Whether the batch adds an entry to the index. */
   addsTo(index: StoreIndex): boolean {
-    return [...this.#entries.values()].some((entry) => entry.isPut && entry.index === index)
+    return this.#entries.some((entry) => entry.isPut && entry.index === index)
   }
 
   /**
@@ -144,14 +149,19 @@ export class IndexWriter {
    * adding all changes.
    */
   assertUnique(indexesOf?: (keyspace: Keyspace) => readonly StoreIndex[]): void {
+    if (!this.#entries.some(needsCheck)) return
     const keys = new Map<string, Uint8Array>()
-    for (const { index, entry, key, isPut, isClaimed } of this.#entries.values()) {
-      if (!isPut || !index.record.unique || !index.hasFunctions || isClaimed) continue
+    // The last change of an entry counts.
+    const changed = new Map<string, Entry>()
+    for (const one of this.#entries)
+      if (one.index.record.unique) changed.set(nameOf(one.index.record.id, one.entry), one)
+    for (const { index, entry, keyBytes } of [...changed.values()].filter(needsCheck)) {
+      const key = entry.slice(entry.length - keyBytes)
       index.assertUnchanged()
       const indexKey = indexKeyOf(entry, key)
       const name = nameOf(index.record.id, indexKey)
       // Look for another primary key with the same index key, first in this batch and then among the stored entries.
-      const other = keys.get(name) ?? this.#otherWith(index, indexKey, key)
+      const other = keys.get(name) ?? this.#otherWith(index, indexKey, key, changed)
       keys.set(name, key)
       if (other === undefined) continue
       const { record, declared = index.functions } = index
@@ -170,22 +180,24 @@ export class IndexWriter {
   }
 
   #addEntryChange(index: StoreIndex, entry: Uint8Array, key: Uint8Array, isPut: boolean, isClaimed = false): void {
-    const name = nameOf(index.record.id, entry)
-    const existing = this.#entries.get(name)
-    if (existing === undefined) this.#entries.set(name, { index, entry, key: key.slice(), isPut, isClaimed })
-    else existing.isPut = isPut
+    this.#entries.push({ index, entry, keyBytes: key.length, isPut, isClaimed })
     this.changes.push(isPut ? index.putEntry(entry, key.length) : index.deleteEntry(entry))
   }
 
   /** Finds another live primary key with the same index key, among entries that this batch does not change. */
-  #otherWith(index: StoreIndex, indexKey: Uint8Array, key: Uint8Array): Uint8Array | undefined {
+  #otherWith(
+    index: StoreIndex,
+    indexKey: Uint8Array,
+    key: Uint8Array,
+    changed: ReadonlyMap<string, Entry>,
+  ): Uint8Array | undefined {
     const end = indexKey.slice()
     end[end.length - 1] = 1
     for (const record of this.#engine.range(index.record.id, { gte: indexKey, lt: end, at: latest })) {
       const other = keyOfEntry(record)
       if (equalBytes(other, key)) continue
       const entry = copyKey(record)
-      if (this.#entries.has(nameOf(index.record.id, entry))) continue
+      if (changed.has(nameOf(index.record.id, entry))) continue
       if (this.#isLive(index, other, entry)) return other
     }
     return undefined
@@ -200,6 +212,10 @@ export class IndexWriter {
   #isExpired({ expiresAt }: RecordView): boolean {
     return expiresAt !== 0 && expiresAt <= this.#now
   }
+}
+
+function needsCheck({ index, isPut, isClaimed }: Entry): boolean {
+  return isPut && !isClaimed && index.record.unique && index.hasFunctions
 }
 
 const valueCodec = structured()
