@@ -6,7 +6,7 @@ export const clusterErrors = defineErrors('cluster', {
   duplicate_node: { retry: 'later', text: 'node id {node} is in use by the running node at {address}' },
   wrong_node: {
     retry: 'no',
-    text: '{path} belongs to node {found}, not {node}; set node.id to {found}, since its default is the host name',
+    text: '{path} belongs to node {found}, not {node}; unset node.id, or set it to {found}',
   },
   node_removed: {
     retry: 'no',
