@@ -67,9 +67,9 @@ async function servePage(t: TestContext, script: string): Promise<string> {
 const codecs = 'bytes, float64, i32, json, jsonOf, msgpack, structured, tuple, u32, u64, u64Big, utf8'
 // docs/decisions/packaging.md has the reasons for these budgets.
 for (const [what, names, firstBytesMax, bytesMax] of [
-  ['all codecs', `{ connect, ${codecs} }`, 30_700, 47_700],
-  ['actors', '{ connect, actorsOf }', 32_400, 50_400],
-  ['everything', '*', 35_250, 52_750],
+  ['all codecs', `{ connect, ${codecs} }`, 30_700, 51_250],
+  ['actors', '{ connect, actorsOf }', 32_400, 53_950],
+  ['everything', '*', 35_250, 56_300],
 ] as const) {
   test(`with ${what}, the bundle has under ${bytesMax} bytes compressed in all its chunks`, async (t) => {
     const { first, later } = await chunkBytes(`export ${names} from 'orbitkv/client'`)

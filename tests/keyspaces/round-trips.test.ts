@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { collect, openShards, serve } from '@orbitkv/http/suite'
 import { asDatabase, connect, json, structured, u64, u64Big, utf8, withEntries } from 'orbitkv/client'
+import * as v from 'valibot'
 import { interceptRequests } from './places.ts'
 
 interface User {
@@ -270,6 +271,15 @@ test("a program's own codec, a schema or an index makes an increment a merge", a
       [read, write].join(),
     )
   }
+})
+
+test('a put reads its record only if the schema has dropped a field', async (t) => {
+  const { db, requestsOf } = await start(t)
+  const notes = db.keyspace<object>('notes', { schema: v.object({ text: v.pipe(v.string(), v.trim()) }) })
+  await notes.put('a', { text: '' })
+  assert.equal((await requestsOf(() => notes.put('a', { text: ' x ' }))).join(), write)
+  assert.equal((await requestsOf(() => notes.put('new', { text: '', more: 1 }))).join(), write)
+  assert.ok((await requestsOf(() => notes.put('a', { text: '', more: 1 }))).length > 1)
 })
 
 test('on several shards, an overwrite that keeps its unique value needs no other shard', async (t) => {

@@ -81,7 +81,7 @@ for (const place of placeNames) {
     })
     const counts = () => Promise.all([posts.index('byId').count(), posts.index('byTime').count()])
     await Promise.all([posts.index('byId').ready(), posts.index('byTime').ready()])
-    assert.ok((await posts.get('old'))?.at instanceof Date)
+    await assert.rejects(posts.get('old'), { code: 'store.bad_record', message: /migrate/ })
     assert.deepEqual(await counts(), [0, 0])
     await posts.migrate((post) => post)
     assert.deepEqual(await counts(), [1, 1])
@@ -110,7 +110,7 @@ for (const place of placeNames) {
     const result = await posts.merge('p', (post) => {
       post!.views++
       post!.author.name = ' bob '
-      return { ...post!, links: [...post!.links, { url: 'b' }], typo: 1 }
+      return { ...post!, links: [...post!.links, { url: 'b' }] }
     })
     const expected = { ...stored, views: 1, author: { name: 'bob', age: 3 }, links: [...stored.links, { url: 'b' }] }
     assert.deepEqual([result, await posts.get('p')], [expected, expected])
@@ -122,8 +122,13 @@ for (const place of placeNames) {
       posts.merge('p', (post) => ({ ...post!, views: 'many' as never })),
       { code: 'store.invalid_value' },
     )
+    await assert.rejects(
+      posts.merge('p', (post) => ({ ...post!, typo: 1 })),
+      { code: 'store.invalid_value', message: /typo/ },
+    )
     assert.deepEqual(await posts.get('p'), expected)
-    assert.equal((await posts.merge('new', () => ({ ...stored, cents: 2 })))?.cents, 200)
+    const fresh = { title: '', cents: 2, views: 0, author: { name: '' }, links: [] }
+    assert.equal((await posts.merge('new', () => fresh))?.cents, 200)
     const prices = db.keyspace('prices', { schema: schema.shape.cents })
     assert.equal(await prices.increment('a'), 100)
     await assert.rejects(prices.increment('a'), { code: 'store.transformed_twice' })
@@ -144,7 +149,7 @@ for (const place of placeNames) {
       { text: 'b', by: 'Ada', likes: 2 },
       { text: 'c', likes: 3 },
     ]
-    const added = { text: 'b ', isAdmin: true }
+    const added = { text: 'b ' }
     const stored = { list: [a, b, c], map: new Map([['a', a]]), set: new Set([a]), grid: [[a]], sorted: [a, c] }
     await other.keyspace('posts').put('p', stored)
     await db.keyspace('posts', { schema }).merge('p', (post) => {
@@ -157,6 +162,10 @@ for (const place of placeNames) {
       grid.push([])
       return post
     })
+    await assert.rejects(
+      db.keyspace('posts', { schema }).merge('p', (post) => ({ ...post!, grid: [[{ ...added, isAdmin: true }]] })),
+      { code: 'store.invalid_value', message: /isAdmin/ },
+    )
     const checked = { text: 'b' }
     assert.deepEqual(await other.keyspace('posts').get('p'), {
       list: [b, { text: 'edited', likes: 3 }, checked],
@@ -229,7 +238,7 @@ for (const place of placeNames) {
     const snapshot = await other.snapshot()
     const schema = z.object({ meta: meta.extend({ isPinned: z.boolean().default(false) }).prefault({}), people })
     const later = other.keyspace<unknown>('plans', { schema, indexes }).at(snapshot)
-    assert.equal((await later.index('quota').get(2 ** 30))?.key, 'a')
+    assert.equal(await later.index('quota').count({ prefix: 2 ** 30 }), 1)
   })
 
   test(`${place}: migrate rewrites every record beside another writer, and can be stopped and run again`, async (t) => {

@@ -31,9 +31,15 @@ export class AtomicBatch implements BatchBuilder {
     return this.deleteIn(undefined, key, ignored)
   }
 
-  putIn(keyspace: NamedKeyspace | undefined, key: Bytes, value: Bytes, options?: ExpiryOptions): this {
+  putIn(
+    keyspace: NamedKeyspace | undefined,
+    key: Bytes,
+    value: Bytes,
+    options?: ExpiryOptions,
+    passing?: Operation['passing'],
+  ): this {
     this.#assertOpen()
-    this.#operations.push(putOperation(keyspace, key, value, options))
+    this.#operations.push(putOperation(keyspace, key, value, options, passing))
     return this
   }
 

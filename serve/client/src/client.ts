@@ -1,6 +1,6 @@
 /** `connect`, and the client that it returns. */
 
-import { argumentErrors, type KeyspaceDefinition, withCodecs } from '@orbitkv/store/typed-rules'
+import { type KeyspaceDefinition, withCodecs } from '@orbitkv/store/typed-rules'
 import { AtomicBatch } from './atomic-batch.ts'
 import { Batcher } from './batcher.ts'
 import { checkNames, checkOptions, refuseOption } from './encoding.ts'
@@ -155,9 +155,7 @@ export class RemoteClient extends RemoteWriter implements Client {
     if (typeof at === 'string') return new RemoteSnapshot(this.remote, at)
     if (at !== undefined && !(at instanceof Date))
       throw clientErrors.bad_argument({ name: 'at', expected: 'a Date or the token of a snapshot' })
-    const snapshot = await (await loadQueries()).takeSnapshot(this.remote, { time: at?.getTime() }, options)
-    if (snapshot.isWhole === false) throw argumentErrors.snapshot_not_whole()
-    return snapshot
+    return (await loadQueries()).takeWholeSnapshot(this.remote, at, options)
   }
 
   watch(options: WatchOptions = {}): Watch<WatchChange<ReadBytes>> {

@@ -33,6 +33,8 @@ export interface Operation extends PackedOperation<Bytes> {
   readonly op: 'put' | 'delete'
   /** Set if a condition of the write fixes that record, so that its index entries need no read. */
   readonly replaced?: Replaced | undefined
+  /** If a schema has dropped fields of the value, it returns the function that keeps those of the replaced value. */
+  readonly passing?: (() => ((stored: Uint8Array) => Bytes) | undefined) | undefined
 }
 
 export function checkInteger(
@@ -142,12 +144,22 @@ export function putOperation(
   key: Bytes,
   value: Bytes,
   options: ExpiryOptions & KeepExpiryOption = {},
+  passing?: Operation['passing'],
 ): Operation {
   checkNames(options, keyspace ? 'a buffered typed put' : 'a buffered put')
   checkExpiry(options)
   const { ttl, lease } = options
   const keepExpiry = (keyspace && options.keepExpiry) || undefined
-  return { op: 'put', keyspace, key: copyOf(key, 'key'), value: copyOf(value, 'value'), ttl, lease, keepExpiry }
+  return {
+    op: 'put',
+    keyspace,
+    key: copyOf(key, 'key'),
+    value: copyOf(value, 'value'),
+    ttl,
+    lease,
+    keepExpiry,
+    passing,
+  }
 }
 
 /** The server applies only the last operation of a key, so one with `keepExpiry` takes over what an earlier one has set. */

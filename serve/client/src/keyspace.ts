@@ -9,6 +9,7 @@ import {
   encodedBounds,
   encodedValue,
   encodedWatch,
+  isRestored,
   type KeepExpiryOption,
   type KeyspaceDefinition,
   type KeyspaceEntry,
@@ -183,7 +184,7 @@ export class TypedReader<Key, Value>
     try {
       const { value: codec, schema } = this.codecs
       const value = codec.decode(bytes, 0, bytes.length)
-      return schema ? this.loadQueries.loaded!.withDefaults(value, this.loadQueries.loaded!.membersOf(schema)) : value
+      return schema ? this.loadQueries.loaded!.withDefaults(value, this.codecs) : value
     } catch (cause) {
       throw badRecord(this.name, shown(key), cause)
     }
@@ -220,12 +221,12 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   }
 
   async put(key: Key, value: Value, options: PutOptions & KeepExpiryOption = {}): Promise<number> {
-    const [encodedKey, encoded] = this.encode(key, value)
+    const [encodedKey, encoded, passing] = this.encode(key, value)
     const ifRevision = checkPut(options, 'a typed put')
     const { ttl, lease } = options
     const keepExpiry = options.keepExpiry || undefined
     const keyspace = this.#keyspace
-    if (this.isChecked && !this.declaration.isIndexed) {
+    if (this.isChecked && !this.declaration.isIndexed && !passing) {
       const operation = {
         op: 'put',
         keyspace,
@@ -238,7 +239,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       } as const
       return await this.#remote.batcher.run(operation, options)
     }
-    const operation = { ...putOperation(keyspace, encodedKey, encoded), ttl, lease, keepExpiry }
+    const operation = { ...putOperation(keyspace, encodedKey, encoded), ttl, lease, keepExpiry, passing }
     return (await this.#writeIndexed(operation, ifRevision, options)).revision
   }
 
@@ -256,7 +257,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       return await (await this.loadQueries()).writeOne(remote, operation, ifRevision, given)
     }
     const hashes = [hashOf(this.#keyspace, operation.key)]
-    const kind = this.declaration.indexes.size > 0 ? 'indexed' : 'batch'
+    const kind = this.declaration.indexes.size > 0 || operation.passing ? 'indexed' : 'batch'
     return remote.turns.run(kind, hashes, write, options, remote.transport.timeoutOf(options))
   }
 
@@ -265,7 +266,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   }
 
   async migrate<Old>(change: (value: Old, key: Key) => Value | undefined, options?: MigrateOptions): Promise<number> {
-    return (await this.loadQueries()).migrateAll(this, change, options)
+    return (await this.loadQueries()).migrate(this, change, options)
   }
 
   async dropIndex(name: string): Promise<void> {
@@ -279,9 +280,9 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       throw clientErrors.bad_argument({ name: 'batch', expected: 'one of client.batch()' })
     const view: KeyspaceBatch<Key, Value> = {
       put: (key, value, options) => {
-        const encoded = this.encode(key, value)
-        shared.putIn(this.#keyspace, ...encoded, options)
-        if (!this.isChecked) shared.checks.push((given) => this.codecChecked(encoded[0], given))
+        const [encodedKey, encoded, passing] = this.encode(key, value)
+        shared.putIn(this.#keyspace, encodedKey, encoded, options, passing)
+        if (!this.isChecked || passing) shared.checks.push((given) => this.codecChecked(encodedKey, given))
         return view
       },
       delete: (key, ignored?: never) => shared.deleteIn(this.#keyspace, this.codecs.key.encode(key), ignored) && view,
@@ -334,9 +335,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
 
   in(tx: Transaction | OrbitTransaction): KeyspaceTransaction<Key, Value, string> & TypedReader<Key, Value> {
     if (!isTransaction(tx)) throw clientErrors.bad_argument({ name: 'tx', expected: 'that of client.transact()' })
-    const raw = tx.in(this.#keyspace)
-    const writes = this.loadQueries.loaded!.writesIn(this, raw)
-    return Object.assign(new TypedReader(this.declaration, this.codecs, raw), writes)
+    return this.loadQueries.loaded!.keyspaceIn(this, tx.in(this.#keyspace))
   }
 
   #mergeOf(key: Key, change: Change<Value>, options: MergeOptions): QueuedMerge {
@@ -349,9 +348,21 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     return { handle: this, key, bytes, change, options } as QueuedMerge
   }
 
-  encode(key: Key, value: Value): [key: Bytes, value: Bytes] {
+  encode(key: Key, value: Value): [key: Bytes, value: Bytes, passing: Operation['passing']] {
     const { key: codec, schema } = this.codecs
-    return [codec.encode(key), this.encodeValue(key, schema ? validated(schema, this.name, key, value) : value)]
+    const output = schema ? validated(schema, this.name, key, value) : value
+    return [codec.encode(key), this.encodeValue(key, output), schema && this.#passing(key, value, output)]
+  }
+
+  #passing(key: Key, value: Value, output: Value): Operation['passing'] {
+    const { loaded } = this.loadQueries
+    if (loaded) return loaded.passing(this, key, value, output)
+    // The caller may change its value before the code has loaded. A copy would lose a class or a function.
+    try {
+      const copy = structuredClone(value)
+      if (isRestored(value, copy)) value = copy
+    } catch {}
+    return () => this.#passing(key, value, output)?.()
   }
 
   encodeValue(key: Key, value: Value): Bytes {

@@ -14,10 +14,6 @@ export const argumentErrors = defineErrors(area, {
   undefined_option: { retry: 'no', text: 'the option {name} of {call} is undefined; give it a value, or leave it out' },
   invalid_value: { retry: 'no', text: 'invalid value for {key} in {keyspace}: {issue}' },
   bad_record: { retry: 'no', text: 'cannot decode the record at {key} in {keyspace}: {problem}' },
-  snapshot_not_whole: {
-    retry: 'later',
-    text: 'a snapshot may have part of a transaction; try again, or at another time',
-  },
   value_codec: {
     retry: 'no',
     text: 'the keyspace {keyspace} has the value codec {found}, not {asked}; use that codec, or copy the values to a new keyspace',

@@ -15,6 +15,7 @@ export type BatchTarget = Pick<WritePath, 'engine' | 'gate' | 'expiry' | 'durabi
 export class StoreBatch implements BatchBuilder {
   readonly #target: BatchTarget
   readonly #changes: Change[] = []
+  readonly #inTurn = new Map<number, () => Change>()
   /**
    * The store's count of leader/follower changes when this batch was created. The batch is refused if the role has
    * changed since, because that can reassign the keyspace ids in its changes.
@@ -57,9 +58,10 @@ export class StoreBatch implements BatchBuilder {
     return this.#target.engine === engine
   }
 
-  /** Adds an already encoded change. */
-  add(change: Change): void {
+  /** Adds an already encoded change. If it depends on the stored record, `inTurn` computes it again when the batch has its turn. */
+  add(change: Change, inTurn?: () => Change): void {
     this.#assertOpen()
+    if (inTurn) this.#inTurn.set(this.#changes.length, inTurn)
     this.#changes.push(change)
   }
 
@@ -72,7 +74,8 @@ export class StoreBatch implements BatchBuilder {
     this.#committed = true
     return this.#target.inTurn(this.#changes, durability, (changes) => {
       try {
-        return this.#target.commit(changes, { durability })
+        const final = this.#inTurn.size === 0 ? changes : changes.map((one, at) => this.#inTurn.get(at)?.() ?? one)
+        return this.#target.commit(final, { durability })
       } catch (error) {
         // Nothing has changed, so the batch can be retried, for example once disk space is free.
         const isWaiting = Loads.hasMissed && !isInAttempt

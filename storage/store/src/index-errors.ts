@@ -24,6 +24,10 @@ export const indexErrors = defineErrors(area, {
     retry: 'no',
     text: 'the counter at {key} in {keyspace} would exceed {max}; use a bigint codec',
   },
+  snapshot_not_whole: {
+    retry: 'later',
+    text: 'a snapshot may have part of a transaction; try again, or at another time',
+  },
   transaction_read_only: { retry: 'no', text: 'cannot write in a readOnly transaction' },
   transaction_not_awaited: {
     retry: 'no',

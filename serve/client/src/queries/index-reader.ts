@@ -189,7 +189,7 @@ export class IndexReader<Key, Value> {
       const key = found.key.subarray((found as Entry as IndexEntry).keyOffset)
       const isOwn = tx?.writes.has(toLatin1(key)) === true
       if (found.revision > 0) rest?.note(found.key, isOwn)
-      const record = isOwn ? tx?.ownEntry(toLatin1(key)) : found
+      const record = isOwn ? await tx!.getEntry(key) : found
       const checking = this.#reader.codecChecked(key)
       if (checking !== undefined) await checking
       const entry = record && this.#admit(check, found.key, key, record, isOwn)

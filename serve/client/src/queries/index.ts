@@ -6,7 +6,7 @@ import '../client.ts'
 import '../node-http.ts'
 import '../web-platform.ts'
 
-export { membersOf, migrateAll, sumOf, withDefaults } from '@orbitkv/store/typed-queries'
+export { sumOf, withDefaults } from '@orbitkv/store/typed-queries'
 export { history } from './history.ts'
 export { increment } from './increments.ts'
 export { IndexReader } from './index-reader.ts'
@@ -15,11 +15,12 @@ export { clear, count, page } from './listing.ts'
 export { merge } from './merges.ts'
 export { scan, slotOfRange } from './ranges.ts'
 export { indexesOf } from './remote-indexes.ts'
-export { takeSnapshot } from './snapshots.ts'
+export { takeWholeSnapshot } from './snapshots.ts'
 export { sendAcross } from './spanning-writes.ts'
+export { migrate, passing } from './stored-records.ts'
 export { transact } from './transaction.ts'
 export { rangeIn } from './transaction-ranges.ts'
-export { writesIn } from './typed-writes.ts'
+export { keyspaceIn } from './typed-writes.ts'
 
 export interface LoadQueries {
   (): Promise<typeof import('./index.ts')>

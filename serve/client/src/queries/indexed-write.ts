@@ -2,6 +2,8 @@
  * Writes to keyspaces that have indexes with functions. The client sends the index keys of the records that a write replaces, and the new
  * ones, with the write. If a record is not as the client has assumed, the server refuses, and the client starts again.
  *
+ * A put whose schema has dropped fields depends on the replaced record in the same way.
+ *
  * A put assumes that its key is new, which saves a read. A wrong guess costs a sync, so the puts of a keyspace read first for
  * as long as they find records.
  *
@@ -130,7 +132,8 @@ export function withEntries(
     const old = replaced[at]
     // A program's codec may return a view, which its index function may change.
     const key = bytesFrom(operation.key)
-    const value = operation.value === undefined ? undefined : bytesFrom(operation.value)
+    const written = (old && operation.passing?.()?.(old.value)) ?? operation.value
+    const value = written === undefined ? undefined : bytesFrom(written)
     const updates = indexes.computed.map((index) => {
       const before = old ? index.storedKeysOf(key, old.value) : []
       const after = value ? index.keysOf(key, value) : []
@@ -140,12 +143,14 @@ export function withEntries(
     })
     const indexed = { replaces: old?.revision ?? 0, updates }
     indexes.assertUnchanged(indexed)
-    return { ...operation, indexed }
+    return { ...operation, value: written, indexed }
   })
   return { ...write, operations, hasClaims, indexWeight }
 }
 
-function indexesFor({ declarations }: Remote, { keyspace }: Operation): RemoteIndexes | undefined {
+function indexesFor({ declarations }: Remote, { keyspace, passing }: Operation): RemoteIndexes | undefined {
   const declaration = keyspace && declarations.get(keyspace.name)
-  return declaration?.isIndexed && indexesOf(declaration).computed.length > 0 ? indexesOf(declaration) : undefined
+  return declaration && (passing?.() || (declaration.isIndexed && indexesOf(declaration).computed.length > 0))
+    ? indexesOf(declaration)
+    : undefined
 }

@@ -18,6 +18,7 @@ import type { CallOptions, WriteOptions } from '../types.ts'
 import { findConflict } from './duplicates.ts'
 import { withEntries } from './indexed-write.ts'
 import { asServerError, indexesOf } from './remote-indexes.ts'
+import { asStored } from './stored-records.ts'
 import { conflictAfter } from './transaction.ts'
 
 export interface QueuedMerge {
@@ -142,7 +143,7 @@ async function send(
 
 function resultOf({ handle, key, change, unsent }: QueuedMerge, replaced: Replaced): unknown {
   if (unsent && unsent.from === (replaced && toLatin1(replaced.value))) return unsent.value
-  const read = (): unknown => (replaced ? handle.decodeValue(key, bytesFrom(replaced.value)) : undefined)
+  const read = (): unknown => (replaced ? asStored(handle).decodeValue(key, bytesFrom(replaced.value)) : undefined)
   return merged(change, read, handle.codecs.schema, handle.name, key)
 }
 

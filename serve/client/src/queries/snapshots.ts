@@ -1,5 +1,6 @@
 /** Asks the server for a snapshot. */
 
+import { indexErrors } from '@orbitkv/store/typed-queries'
 import { searchesMax } from '../limits.ts'
 import { type Remote, RemoteSnapshot } from '../reader.ts'
 import type { ApiCall, Bytes, CallOptions, Query } from '../types.ts'
@@ -20,4 +21,14 @@ export async function takeSnapshot(remote: Remote, query: Query, options: CallOp
     reply = await remote.transport.call<SnapshotReply>(call, { ...options, timeout }).catch(() => reply)
   options.signal?.throwIfAborted()
   return new RemoteSnapshot(remote, reply.snapshot, reply.whole)
+}
+
+export async function takeWholeSnapshot(
+  remote: Remote,
+  at: Date | undefined,
+  options: CallOptions,
+): Promise<RemoteSnapshot> {
+  const snapshot = await takeSnapshot(remote, { time: at?.getTime() }, options)
+  if (snapshot.isWhole === false) throw indexErrors.snapshot_not_whole()
+  return snapshot
 }

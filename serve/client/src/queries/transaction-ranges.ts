@@ -22,8 +22,7 @@ export async function* rangeIn(tx: RemoteTransaction, options: RangeOptions): As
     { ...unlimited, ...intervalOf(options) },
     storedIn(tx, unlimited, limit),
   )) {
-    const name = nameOf(found.key)
-    const entry = tx.writes.has(name) ? tx.ownEntry(name) : found
+    const entry = tx.writes.has(nameOf(found.key)) ? await tx.getEntry(found.key) : found
     if (entry === undefined) continue
     yield entry
     if (++count === limit) return

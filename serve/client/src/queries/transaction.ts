@@ -170,7 +170,8 @@ export class RemoteTransaction extends BaseReader implements Transaction {
   declare readonly '~sealed': 'transaction'
   declare readonly execution: Execution
   declare readonly keyspace: NamedKeyspace | undefined
-  readonly writes: Map<string, Operation> = new Map()
+  /** A write whose value depends on the stored record has it once it is `settled`. */
+  readonly writes: Map<string, Operation & { settled?: Promise<void> }> = new Map()
   /** The key of each write, in the order of the calls. */
   readonly written: string[] = []
   /** The revision of each key that was read, or undefined for a Redis collection, which must still exist. */
@@ -214,7 +215,9 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     this.#assertOpen()
     checkNames(options, 'get')
     const name = nameOf(key)
-    if (this.writes.has(name)) return this.ownEntry(name)
+    const own = this.writes.get(name)
+    if (own?.settled !== undefined) await own.settled.catch(() => {})
+    if (own) return this.ownEntry(name, own)
     const { remote, snapshots } = this.execution
     const bytes = fromLatin1(name)
     try {
@@ -256,8 +259,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     return conditions
   }
 
-  ownEntry(name: string): Entry<ReadBytes> | undefined {
-    const { op, key, value } = this.writes.get(name) as Operation
+  ownEntry(name: string, { op, key, value }: Operation = this.writes.get(name)!): Entry<ReadBytes> | undefined {
     return op === 'put' ? { key: bytesFrom(key), value: bytesFrom(value), revision: 0 } : undefined
   }
 

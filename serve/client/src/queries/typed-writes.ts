@@ -3,18 +3,23 @@
 import { indexErrors, lifetimeOfMerge, merged, sumOf } from '@orbitkv/store/typed-queries'
 import { checkOptionNames, optionNames } from '@orbitkv/store/typed-rules'
 import { bytesFrom, toBytes } from '../encoding.ts'
-import type { RemoteKeyspace } from '../keyspace.ts'
+import { type RemoteKeyspace, TypedReader } from '../keyspace.ts'
 import type { KeyspaceTransaction } from '../keyspace-types.ts'
-import type { Bytes, ExpiryOptions } from '../types.ts'
+import type { Bytes, Entry, ExpiryOptions } from '../types.ts'
 import { asServerError } from './remote-indexes.ts'
+import { asStored } from './stored-records.ts'
 import { nameOf, type RemoteTransaction } from './transaction.ts'
 
-export type TypedWrites<Key, Value> = Pick<KeyspaceTransaction<Key, Value>, 'put' | 'delete' | 'merge' | 'increment'>
+type TypedWrites<Key, Value> = Pick<KeyspaceTransaction<Key, Value>, 'put' | 'delete' | 'merge' | 'increment'>
 
-export function writesIn<Key, Value>(
+export function keyspaceIn<Key, Value>(
   handle: RemoteKeyspace<Key, Value>,
   raw: RemoteTransaction,
-): TypedWrites<Key, Value> {
+): TypedReader<Key, Value> & TypedWrites<Key, Value> {
+  return Object.assign(new TypedReader(handle.declaration, handle.codecs, raw), writesIn(handle, raw))
+}
+
+function writesIn<Key, Value>(handle: RemoteKeyspace<Key, Value>, raw: RemoteTransaction): TypedWrites<Key, Value> {
   const { codecs, name } = handle
   const { checks, reads, options: call } = raw.execution
   function dependOn(check: Promise<void>): void {
@@ -35,7 +40,7 @@ export function writesIn<Key, Value>(
     const entry = raw.writes.has(nameOf(bytes)) ? raw.ownEntry(nameOf(bytes)) : stored
     const value = merged(
       change,
-      () => entry && handle.decodeValue(key, bytesFrom(entry.value)),
+      () => entry && asStored(handle).decodeValue(key, bytesFrom(entry.value)),
       codecs.schema,
       name,
       key,
@@ -48,14 +53,17 @@ export function writesIn<Key, Value>(
     put(key, value, options = {}) {
       checkOptionNames(options, [...optionNames.typedExpiry, 'ifAbsent'], 'a put in a transaction')
       const { ifAbsent, ...lifetime } = Object(options)
-      const encoded = handle.encode(key, value)
-      if (ifAbsent) {
-        const check = raw.getEntry(encoded[0]).then((found) => {
-          if (found) throw asServerError(412, indexErrors.conflict({ found: found.revision, expected: 0 }))
-        })
-        dependOn(check)
-      }
-      put(...encoded, ifAbsent === undefined ? options : lifetime)
+      const [bytes, encoded, passing] = handle.encode(key, value)
+      const over = passing?.()
+      const reading = (ifAbsent || over) && raw.getEntry(bytes)
+      put(bytes, encoded, ifAbsent === undefined ? options : lifetime)
+      if (!reading) return
+      const written = raw.writes.get(nameOf(bytes))!
+      written.settled = reading.then((found: Entry | undefined) => {
+        if (found && ifAbsent) throw asServerError(412, indexErrors.conflict({ found: found.revision, expected: 0 }))
+        if (found) Object.assign(written, { value: over!(found.value) })
+      })
+      dependOn(written.settled!)
     },
     delete: (key, ignored?: never) => raw.delete(codecs.key.encode(key), ignored),
     merge,

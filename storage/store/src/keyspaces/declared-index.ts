@@ -14,9 +14,8 @@ import { argumentErrors } from '../argument-errors.ts'
 import { indexErrors } from '../index-errors.ts'
 import { checkOptions, optionNames } from '../options.ts'
 import type { IndexDefinition, IndexKey, IndexKeyRange, KeyspaceDefinition, KeyspaceIndex } from './database-types.ts'
-import { type Member, membersOf, withDefaults } from './defaults.ts'
-import { checkFields, defaultsOf, type Fields, functionOf, inLowerCase } from './fields.ts'
-import { defaultFrom, defaultTextOf, describeDefaults } from './indexed-defaults.ts'
+import { constantOf, defaultsIn, withDefaults } from './defaults.ts'
+import { checkFields, constantTextOf, defaultsOf, type Fields, functionOf, inLowerCase } from './fields.ts'
 import { entriesPerRecordMax, entryBytesMax } from './limits.ts'
 import { hashOf } from './listing.ts'
 import { shown } from './schema.ts'
@@ -71,7 +70,6 @@ export class DeclaredIndex {
       skipNull,
       defaults,
     } = definition as KeyspaceIndex<never, never> & Partial<Fields>
-    const members = membersOf(codecs.schema)
     const isPartitioned = codecs.key.name === partitionedCodec
     const global = isPartitioned && (definition as IndexIdentity).global
     const identity = {
@@ -92,7 +90,7 @@ export class DeclaredIndex {
         fields: [...fields],
         ignoreCase: ignoreCase === true,
         ...(skipNull && { skipNull }),
-        defaults: defaults ?? defaultsOf({ fields, multiEntry }, members),
+        defaults: defaults ?? defaultsOf({ fields, multiEntry }, codecs.schema),
       }
       const hash = hashOf(
         JSON.stringify([stored.fields, stored.defaults, stored.unique, !multiEntry, !ignoreCase]) +
@@ -102,7 +100,15 @@ export class DeclaredIndex {
       this.identity = { ...stored, name: `${name}#${hash.toString(36)}`, label: name }
       this.#by = functionOf(stored)
     }
-    this.source = fields ? 0 : hashOf(by + (skipNull ? ' skipNull' : '') + describeDefaults(members))
+    this.source = fields
+      ? 0
+      : hashOf(
+          by +
+            (skipNull ? ' skipNull' : '') +
+            defaultsIn(codecs.schema)
+              .map((field) => field && field.name + constantTextOf(field.make!))
+              .join(),
+        )
     this.id = JSON.stringify([this.identity, this.source])
     this.#keyspace = keyspace
     this.#codecs = codecs
@@ -118,8 +124,7 @@ export class DeclaredIndex {
     const by = this.#by
     try {
       const result = by(
-        (copy ??
-          withDefaults(codecs.value.decode(bytes, offset, length), membersOf(codecs.schema), fixedDefault)) as never,
+        (copy ?? withDefaults(codecs.value.decode(bytes, offset, length), codecs, constantOf)) as never,
         (this.identity.fields ?? codecs.key.decode(key, 0, key.length)) as never,
       )
       if (result === undefined) return []
@@ -234,10 +239,6 @@ function inPartitionOf(key: Uint8Array, indexKey: Uint8Array): Uint8Array {
   for (let at = 0; at < partitionBytes; at++) local[at] = key[at]
   local.set(indexKey, partitionBytes)
   return local
-}
-
-function fixedDefault(member: Member): unknown {
-  return defaultFrom(defaultTextOf(member))
 }
 
 /** A single element is encoded as a tuple of one. */

@@ -1,105 +1,154 @@
 /**
- * The defaults that a schema gives for missing fields. Standard Schema cannot list them, and validating a stored value would
- * transform it again, so they are read from the object and array schemas of Zod, Valibot and ArkType. The client shares this
- * code, so nothing here may import Node modules.
+ * Adds the defaults of a schema to a stored record. A read cannot parse the record, which would transform it again. Nothing here
+ * may import Node modules.
  */
 
-import type { StandardSchema } from './codec-types.ts'
+import { isConstant } from './constants.ts'
+import { type Field, type Form, formOf, optionsFor, outputOf, type Schema } from './forms.ts'
+import { schemasMax } from './limits.ts'
+import { deepCopy, partsOf } from './parts.ts'
 
-/** A member of an object that has a default, or that may contain one. */
+/** A place in a value that has a default, or that may contain one. It has one of the first five members. */
 export interface Member {
-  /** Undefined for every item of an array. */
-  readonly name: string | undefined
-  /** Returns a new copy of the default. */
-  readonly make?: () => unknown
-  readonly inner?: readonly Member[]
+  /** A field that has a default. */
+  readonly field?: Field
+  /** A field with defaults inside it. */
+  readonly inside?: Field
+  /** A container with defaults inside its undeclared parts. */
+  readonly each?: Form
+  /** The options of a union. */
+  readonly options?: readonly Schema[]
+  /** A schema, and the steps that convert its output. */
+  readonly steps?: readonly Schema[]
+  /** The members inside a field or a container, from their first use on. */
+  inner?: Member[]
 }
 
-const membersBySchema = new WeakMap<object, Member[]>()
-const noMembers: readonly Member[] = []
+/** Returns the value of a missing field, or undefined to leave it out. With `isConditional`, other records get another or none. */
+export type Take = (field: Field, isConditional?: boolean) => unknown
 
-export function membersOf(given: unknown): readonly Member[] {
-  if (!given) return noMembers
-  const schema = Object(given)
-  const known = membersBySchema.get(schema)
-  if (known) return known
-  const members: Member[] = []
+const membersBySchema = new WeakMap<Schema, Member[]>()
+const constants = new WeakMap<Field, unknown>()
+
+export function membersOf(schema: Schema): Member[] {
+  let members = membersBySchema.get(schema)
+  if (members) return members
+  const form = formOf(schema)
+  const { fields, rest, options = [], steps } = form
+  const containers = options.filter(
+    (one) => !/string|number|boolean|null$|undefined|literal|unit|domain|proto/i.test(formOf(one).kind),
+  )
+  members = [...fields.values()].flatMap((field) => [
+    ...(field.make ? [{ field }] : []),
+    ...(hasDefaults(field.schema) ? [{ inside: field }] : []),
+  ])
+  if (hasDefaults(rest)) members.push({ each: form })
+  if (containers.some(hasDefaults))
+    members.push(...(containers.length > 1 ? [{ options: containers }] : membersOf(containers[0])))
+  for (const [at, step] of steps.entries())
+    if (hasDefaults(step))
+      members.push(...(steps.slice(at + 1).some(converts) ? [{ steps: steps.slice(at) }] : membersOf(step)))
   membersBySchema.set(schema, members)
-  const { def = schema._def, branches } = schema
-  // The defaults of a transformation's input say nothing about the stored output. Zod 4 hides that input in `def.in`.
-  if (def?.effect?.type === 'transform' || schema.pipe?.some?.(({ type }: Action) => type.endsWith('transform')))
-    return members
-  const wrapped = def?.innerType ?? def?.schema ?? schema.wrapped
-  if (wrapped) members.push(...membersOf(wrapped))
-  const [structure, other] =
-    branches?.flatMap((branch: Structured) => (branch.morphs ? {} : (branch.structure ?? []))) ?? []
-  const props: Prop[] =
-    (!other && structure?.props) ||
-    Object.entries(schema.shape ?? schema.entries ?? {}).map(([key, value]) => ({ key, value }) as Prop)
-  for (const { key, value, default: input } of props) {
-    const make = (): unknown => outputOf(value, typeof input === 'function' ? input() : input)
-    const made = make()
-    if (made !== undefined && made !== 'undefined' && !isCoerced(value)) members.push({ name: key, make })
-  }
-  // A schema that contains itself finds the defaults above.
-  for (const { key, value } of [
-    ...props,
-    { value: schema.element ?? schema.item ?? structure?.sequence?.variadic } as Prop,
-  ]) {
-    const inner = membersOf(value)
-    if (inner.length > 0) members.push({ name: key, inner })
-  }
   return members
 }
 
-/** A member as ArkType lists it. The others keep the default in the member's schema. */
-interface Prop {
-  readonly key?: string
-  readonly value: StandardSchema<unknown>
-  readonly default?: unknown
+function converts(schema: Schema): boolean {
+  const { type, options, steps } = formOf(schema)
+  return steps.some(converts) || !(type || options || steps.length || schema.isCheck)
 }
 
-interface Structured {
-  readonly structure?: object
-  readonly morphs?: unknown
+function hasDefaults(schema: Schema | undefined): boolean {
+  return defaultsIn(schema).length > 0
 }
 
-/** A step of a pipe of Valibot. */
-interface Action {
-  readonly type: string
-}
-
-/** Whether a schema of Zod would convert a missing value, as to `false`, instead of replacing it. */
-function isCoerced(schema: unknown): boolean {
-  const { def = Object(schema)._def } = Object(schema)
-  if (!def || 'defaultValue' in def || 'catchValue' in def) return false
-  return def.coerce || isCoerced(def.innerType ?? def.in ?? def.schema)
-}
-
-function outputOf(schema: StandardSchema<unknown>, input: unknown): unknown {
-  try {
-    const result = Object(schema['~standard'].validate(input))
-    result.catch?.(() => {})
-    return result.issues ? undefined : result.value
-  } catch {
-    // A conversion that cannot take undefined gives no default.
-    return undefined
+/** The fields with defaults at any depth. A recursive schema can be endless, so the list of a large one ends with undefined. */
+export function defaultsIn(schema: Schema | undefined): (Field | undefined)[] {
+  const found: Field[] = []
+  const all = new Set([schema])
+  for (const one of all) {
+    if (all.size > schemasMax) return [...found, undefined]
+    if (one === undefined) continue
+    const { fields, rest, options = [], steps } = formOf(one)
+    for (const field of fields.values()) if (all.add(field.schema) && field.make) found.push(field)
+    for (const inner of [rest, ...options, ...steps]) all.add(inner)
   }
+  return found
 }
 
-/** Adds the missing defaults to a decoded value, in place. */
-export function withDefaults<Value>(
-  value: Value,
-  members: readonly Member[],
-  defaultOf: (member: Member) => unknown = (member) => member.make!(),
-): Value {
+/** Returns a copy of a field's default, or undefined if that is generated. */
+export function constantOf(field: Field): unknown {
+  if (!constants.has(field)) constants.set(field, isConstant(field.make!) ? field.make!() : undefined)
+  const value = constants.get(field)
+  return typeof value === 'object' ? made(field) : value
+}
+
+export function made(field: Field): unknown {
+  return deepCopy(field.make!())
+}
+
+interface Definition {
+  readonly schema?: Schema | undefined
+  readonly indexes?: Readonly<Record<string, object>> | undefined
+}
+
+/**
+ * Adds the missing defaults to a decoded value, in place. By default, it throws for one that would differ at the next read,
+ * or in an index of fields, which records one default for all records.
+ */
+export function withDefaults<Value>(value: Value, { schema, indexes }: Definition, take?: Take): Value {
+  if (schema === undefined) return value
+  take ??= (field, isConditional) => {
+    const constant = constantOf(field)
+    const names = ({ fields }: { fields?: string[] }): unknown => fields?.join('.').split('.').includes(field.name)
+    if (constant !== undefined && !(isConditional && Object.values(indexes ?? {}).some(names))) return constant
+    const reason = constant === undefined ? 'is generated' : 'an index cannot see'
+    throw new Error(`it lacks ${field.name}, whose default ${reason}; store it with migrate((record) => record)`)
+  }
+  return fill(value, membersOf(schema), take)
+}
+
+/** Below a conversion, `converted` holds its result for `value`. A field that the result lacks was only an input. */
+export function fill<Value>(value: Value, members: readonly Member[], take: Take, converted?: [unknown]): Value {
   if (typeof value !== 'object' || value === null) return value
+  const record = value as Record<string, unknown>
+  const outputs = converted && partsOf({ ...Object(converted[0]) })
   for (const member of members) {
-    const { name, inner } = member
-    if (name === undefined) {
-      if (Array.isArray(value)) for (const item of value) withDefaults(item, inner!, defaultOf)
-    } else if (inner) withDefaults(value[name as keyof Value], inner, defaultOf)
-    else if (value[name as keyof Value] === undefined) Reflect.set(value, name, defaultOf(member))
+    const { field, inside, each } = member
+    if (field) {
+      const { name } = field
+      const isNull = field.isForNull && record[name] === null
+      if ((record[name] !== undefined && !isNull) || (outputs && outputs.get(name) === undefined)) continue
+      const given = take(field, isNull)
+      if (given !== undefined) record[name] = outputs ? deepCopy(outputs.get(name)) : given
+    } else if (inside || each) {
+      member.inner ??= membersOf(inside?.schema ?? each!.rest!)
+      const { inner } = member
+      if (inside) fill(record[inside.name], inner, take, outputs && [outputs.get(inside.name)])
+      else if (Array.isArray(value) && !converted)
+        for (let at = each!.fields.size; at < value.length; at++) fill(value[at], inner, take)
+      else {
+        const all = converted && partsOf(converted[0])
+        for (const [name, part] of partsOf(value))
+          if (!each!.fields.has(String(name))) fill(part, inner, take, all && [all.get(name)])
+      }
+    } else fillConditionally(value, member, take, converted)
   }
   return value
+}
+
+/** Only a record that lacks a default pays for running a schema. */
+function fillConditionally(value: object, { options, steps }: Member, take: Take, converted?: [unknown]): void {
+  const found = options ? optionsFor(options, value) : steps!.slice(0, 1)
+  let lacks = false
+  for (const one of found)
+    fill(value, membersOf(one), () => {
+      lacks = true
+    })
+  const schema = lacks && (found[1] ? found.find((one) => outputOf(one, value)) : found[0])
+  if (!schema) return
+  const inner = membersOf(schema)
+  const output = steps
+    ?.slice(1)
+    .reduce((input, step) => outputOf(step, input), fill<unknown>(deepCopy(value), inner, made))
+  fill(value, inner, (field) => take(field, true), steps ? [output] : converted)
 }

@@ -5,12 +5,17 @@
  * Invariant: the result depends on the record and the definition alone, in every release. Spec: docs/formats/keyspaces-v3.md
  */
 
+import { encodeText } from '@orbitkv/bytes/portable'
+import { structured } from '@orbitkv/codecs'
 import { argumentErrors } from '../argument-errors.ts'
+import { isConstant } from './constants.ts'
 import type { IndexKey } from './database-types.ts'
-import { type Member, withDefaults } from './defaults.ts'
-import { constantTextOf, defaultFrom } from './indexed-defaults.ts'
+import { fill, type Member, made, membersOf } from './defaults.ts'
+import type { Schema } from './forms.ts'
 import { entriesPerRecordMax, fieldsMax } from './limits.ts'
 import { shown } from './schema.ts'
+
+const codec = /* @__PURE__ */ structured<unknown>()
 
 export interface Fields {
   /** The paths of the fields, with a dot before each nested member. */
@@ -32,20 +37,47 @@ export function checkFields(name: string, fields: readonly string[], valueCodec:
 
 export function defaultsOf(
   { fields, multiEntry }: Fields,
-  members: readonly Member[],
+  schema: Schema | undefined,
 ): NonNullable<Fields['defaults']> {
   return fields.map((path) => {
-    let next = members
+    let next = schema ? membersOf(schema) : []
     return path.split('.').map((step, depth, steps) => {
-      const named = throughArrays(next).filter(({ name }) => name === step)
-      next = named.flatMap(({ inner }) => inner ?? [])
-      return constantTextOf(() => valueAt(withDefaults({}, named), { steps, fallbacks: [], multiEntry }, depth))
+      const found = membersAt(next, step)
+      next = found.flatMap(({ inside }) => (inside ? membersOf(inside.schema) : []))
+      return constantTextOf(() =>
+        valueAt(
+          fill({}, found, (field, isConditional) => (isConditional ? undefined : made(field))),
+          { steps, fallbacks: [], multiEntry },
+          depth,
+        ),
+      )
     })
   })
 }
 
-function throughArrays(members: readonly Member[]): Member[] {
-  return members.flatMap((member) => (member.name === undefined ? throughArrays(member.inner!) : member))
+/** The members that a step of a path reaches in every record. */
+function membersAt(members: readonly Member[], name: string): Member[] {
+  return members.flatMap((member) => {
+    const { field, inside = field, each } = member
+    if (!each) return inside?.name === name ? member : []
+    if (each.type !== 'Object' && !/^\d+$/.test(name)) return membersAt(membersOf(each.rest!), name)
+    return each.fields.has(name) ? [] : { inside: { name, schema: each.rest! } }
+  })
+}
+
+/** A default in the form of `structured`, or null if it is missing, generated or an instance of a class. */
+export function constantTextOf(make: () => unknown): string | null {
+  try {
+    return isConstant(make) ? (codec.encode(make()) as string) : null
+  } catch {
+    return null
+  }
+}
+
+function defaultFrom(text: string | null): unknown {
+  if (!text) return undefined
+  const bytes = encodeText(text)
+  return codec.decode(bytes, 0, bytes.length)
 }
 
 interface Path {

@@ -21,7 +21,7 @@ import { checkKnownOptions, checkOptionNames, optionNames } from '../options.ts'
 import { notMeasured } from '../read-meter.ts'
 import type { IndexKey, IndexKeyRange, PageOptions, ReadyOptions, TypedPage } from './database-types.ts'
 import { labelOf } from './declared-index.ts'
-import { membersOf, withDefaults } from './defaults.ts'
+import { withDefaults } from './defaults.ts'
 import { EntryCheck } from './entry-check.ts'
 import { noKeyspace } from './keyspaces.ts'
 import { checkListing, checkReady, countOf, type Positioned, pageOf, pageOptionNames } from './listing.ts'
@@ -266,7 +266,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     const { bytes, valueStart, valueBytes, revision } = record
     const { codecs } = this.reading
     try {
-      const value = withDefaults(codecs.value.decode(bytes, valueStart, valueBytes), membersOf(codecs.schema))
+      const value = withDefaults(codecs.value.decode(bytes, valueStart, valueBytes), codecs)
       const copy = this.storeIndex.record.fields ? value : plainCopy(value, valueBytes)
       if (check.admits(entry, key, revision === 0, bytes, valueStart, valueBytes, copy))
         return { key: codecs.key.decode(key, 0, key.length), value, revision }

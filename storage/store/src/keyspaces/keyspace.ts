@@ -43,7 +43,17 @@ import { StoreIndexReader } from './index-reader.ts'
 import type { KeyspaceHost, Keyspaces, NamedKeyspace } from './keyspaces.ts'
 import { checkListing, clearAll } from './listing.ts'
 import { migrateAll } from './migration.ts'
-import { countLive, declaredIndex, decodedValue, isExpired, type State, stateNow } from './reading.ts'
+import { deepCopy, drops } from './parts.ts'
+import {
+  asStored,
+  countLive,
+  declaredIndex,
+  decodedValue,
+  isExpired,
+  type Reading,
+  type State,
+  stateNow,
+} from './reading.ts'
 import { validated } from './schema.ts'
 import { checkKeyspace, checkValueCodec, encodedValue, merged, sumOf } from './typed-codec.ts'
 import { TypedReader } from './typed-reader.ts'
@@ -57,6 +67,7 @@ import type {
   TypedKeyspace,
   TypedRange,
 } from './types.ts'
+import { updated } from './update.ts'
 
 /** Reads a keyspace and its indexes in the current state or at a snapshot. */
 class StateReader<Key, Value, IndexName extends string>
@@ -79,7 +90,9 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   implements TypedKeyspace<Key, Value, IndexName>, DatabaseKeyspace<Key, Value, IndexName>
 {
   readonly name: string
-  readonly #options: KeyspaceDefinition<Key, Value>
+  readonly #options: Reading<Key, Value>['codecs']
+  /** Reads records without defaults. */
+  readonly #stored: Reading<Key, Value>
   readonly #store: Pick<Store, 'watcher'>
   readonly #keyspaces: Keyspaces
   readonly #host: KeyspaceHost
@@ -99,7 +112,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     const options = {
       key: isolated(given.key),
       value: isolated(given.value),
-      ...(given.schema && { schema: given.schema }),
+      ...(given.schema && { schema: given.schema, indexes: given.indexes }),
     }
     const indexes = Object.entries(given.indexes ?? {}) as [string, IndexDefinition<never, unknown>][]
     const declared = indexes.map(([indexName, index]) => new DeclaredIndex(name, options, indexName, index))
@@ -136,6 +149,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     })
     this.name = name
     this.#options = options
+    this.#stored = asStored(this.reading)
     this.#store = store
     this.#keyspaces = keyspaces
     this.#host = host
@@ -177,8 +191,11 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
 
   async put(key: Key, value: Value, options: KeyspacePutOptions = {}): Promise<number> {
     checkKnownOptions(options, writeOptionNames.typedPut, 'put')
-    const change = this.#changes.put(key, value, options)
-    return this.#host.commit([change], options, expectedRevision(options))
+    const { change, over } = this.#changes.put(key, value, options)
+    const expected = expectedRevision(options)
+    if (over === undefined) return this.#host.commit([change], options, expected)
+    const durability = this.#host.durabilityOf(options)
+    return this.#host.inTurn([change], durability, async () => this.#host.commit([over()], { durability }, expected))
   }
 
   async delete(key: Key, options: DeleteOptions = {}): Promise<boolean> {
@@ -217,7 +234,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   }
 
   migrate<Old = Value>(change: (value: Old, key: Key) => Value | undefined, options?: MigrateOptions): Promise<number> {
-    return migrateAll(this, change, options)
+    return migrateAll(this, new TypedReader(this.#stored), change, options)
   }
 
   /** Checks the arguments of a merge, and returns the function that writes its result. */
@@ -270,7 +287,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     const { schema } = this.#options
     // The function may read the store, which can reuse the record's memory.
     const own = schema && live ? { bytes: copyValue(live), valueStart: 0, valueBytes: live.valueBytes } : stored
-    const read = (): Value | undefined => own && decodedValue(this.reading, key, own)
+    const read = (): Value | undefined => own && decodedValue(this.#stored, key, own)
     return Loads.outside(() => this.#keyspaces.merging(() => merged(change, read, schema, this.name, key)))
   }
 
@@ -291,20 +308,28 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   // ---- changes
 
   readonly #changes: ChangesOf<Key, Value> = {
-    put: (key, value, options, bytesOf = toBytes, isChecked = false) => {
+    put: (key, value, options, bytesOf = toBytes) => {
+      const { schema } = this.#options
+      const output = schema === undefined ? value : validated(schema, this.name, key, value)
+      if (!drops(value, output)) return { change: this.#changes.store(key, output, options, bytesOf) }
+      const change = this.#changes.store(key, output, options, toCopiedBytes)
+      const passed = deepCopy(value, output)
+      const over = (record = this.#newestOf(change)): Change => {
+        if (record === undefined || isExpired(this.#newest, record)) return change
+        const stored = decodedValue(this.#stored, key, record)
+        const whole = Loads.outside(() => updated(schema!, this.name, key, stored, passed, true)) as Value
+        return putChange(change.keyspace, change.key, this.#encoded(key, whole, toCopiedBytes), change)
+      }
+      return { change, over }
+    },
+    store: (key, value, options, bytesOf = toBytes) => {
       const unnamed = options.keepExpiry ? kept : 0
       const expiresAt = this.#host.expiry(options.ttl) || unnamed
-      const valid = isChecked ? value : this.#validated(key, value)
       const lifetime = { expiresAt, lease: options.lease === undefined ? unnamed : leaseOf(options) }
       const keyBytes = bytesOf(this.#options.key.encode(key), 'a key')
-      return putChange(this.#keyspace.record.id, keyBytes, this.#encoded(key, valid, bytesOf), lifetime)
+      return putChange(this.#keyspace.record.id, keyBytes, this.#encoded(key, value, bytesOf), lifetime)
     },
     delete: (key, bytesOf) => this.#deleteChange(key, bytesOf),
-  }
-
-  #validated(key: Key, value: Value): Value {
-    const { schema } = this.#options
-    return schema === undefined ? value : validated(schema, this.name, key, value)
   }
 
   #warnOfDropped(): void {
@@ -343,7 +368,8 @@ class TypedBatch<Key, Value> implements KeyspaceBatch<Key, Value> {
 
   put(key: Key, value: Value, options: ExpiryOptions & KeepExpiryOption = {}): this {
     checkKnownOptions(options, optionNames.typedExpiry, 'a put in a batch')
-    this.#batch.add(this.#changes.put(key, value, options, toCopiedBytes))
+    const { change, over } = this.#changes.put(key, value, options, toCopiedBytes)
+    this.#batch.add(change, over)
     return this
   }
 

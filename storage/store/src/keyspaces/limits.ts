@@ -20,3 +20,12 @@ export const entriesPerRecordMax = 1000
 export const fieldsMax = 16
 /** How many records are compared with an index whose function has the same source text as before. */
 export const sampledRecords = 32
+
+/** How many parts of a schema are searched for defaults at a time. */
+export const schemasMax = 500
+/** How often a default must give the same value to count as a constant. */
+export const defaultTrials = 32
+/** 396 days, an hour, a minute, a second and a millisecond, so that every part of a time differs. */
+export const laterMs = 34_218_061_001
+/** Reading the clock this often takes more than a millisecond. */
+export const clockReadsMax = 200_000

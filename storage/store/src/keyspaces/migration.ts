@@ -4,9 +4,10 @@ import { checkFunction, checkKnownOptions } from '../options.ts'
 import type { DatabaseKeyspace, MigrateOptions } from './database-types.ts'
 import { migratedPerBatch } from './limits.ts'
 
-/** Each record is merged, so a write that comes between the page and the merge is not lost. */
+/** Each record is merged, so a write that comes between the page and the merge is not lost. `stored` reads without defaults. */
 export async function migrateAll<Key, Value>(
-  keyspace: Pick<DatabaseKeyspace<Key, Value>, 'page' | 'merge'>,
+  keyspace: Pick<DatabaseKeyspace<Key, Value>, 'merge'>,
+  stored: Pick<DatabaseKeyspace<Key, Value>, 'page'>,
   change: (value: never, key: Key) => Value | undefined,
   options: MigrateOptions = {},
 ): Promise<number> {
@@ -17,7 +18,7 @@ export async function migrateAll<Key, Value>(
   let cursor: string | undefined
   do {
     options.signal?.throwIfAborted()
-    const page = await keyspace.page({ cursor, limit: migratedPerBatch })
+    const page = await stored.page({ cursor, limit: migratedPerBatch })
     const merges = page.entries.map(({ key }) =>
       keyspace.merge(key, (value) => (value === undefined ? value : change(value as never, key))),
     )

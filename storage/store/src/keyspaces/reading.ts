@@ -15,7 +15,7 @@ import type { Pin } from '../history.ts'
 import { expiryKeyspace } from '../keyspaces.ts'
 import type { ReadMeter } from '../read-meter.ts'
 import type { ReadyOptions } from './database-types.ts'
-import { membersOf, withDefaults } from './defaults.ts'
+import { withDefaults } from './defaults.ts'
 import type { NamedKeyspace } from './keyspaces.ts'
 import { shown } from './schema.ts'
 import { badRecord } from './typed-rules.ts'
@@ -36,7 +36,9 @@ export interface State {
   release?(): void
 }
 
-type Codecs<Key, Value> = Pick<KeyspaceOptions<Key, Value>, 'key' | 'value' | 'schema'>
+type Codecs<Key, Value> = Pick<KeyspaceOptions<Key, Value>, 'key' | 'value' | 'schema'> & {
+  readonly indexes?: Readonly<Record<string, object>> | undefined
+}
 
 /** A keyspace, or an index with the keyspace that it belongs to. */
 interface Counted {
@@ -162,13 +164,18 @@ export function decodedKey<Key, Value>(
   }
 }
 
+/** Makes reads return records as they are stored, without defaults. */
+export function asStored<Key, Value>(reading: Reading<Key, Value>): Reading<Key, Value> {
+  return { ...reading, codecs: { key: reading.codecs.key, value: reading.codecs.value } }
+}
+
 export function decodedValue<Key, Value>(
   { keyspace, codecs }: Decoding<Key, Value>,
   key: Key,
   { bytes, valueStart, valueBytes }: Pick<RecordView, 'bytes' | 'valueStart' | 'valueBytes'>,
 ): Value {
   try {
-    return withDefaults(codecs.value.decode(bytes, valueStart, valueBytes), membersOf(codecs.schema))
+    return withDefaults(codecs.value.decode(bytes, valueStart, valueBytes), codecs)
   } catch (cause) {
     throw badRecord(keyspace.record.name, shown(key), cause)
   }

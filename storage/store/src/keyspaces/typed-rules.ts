@@ -20,7 +20,7 @@ import type { KeyspaceDefinition, KeyspaceWatchOptions } from './database-types.
 import { nameCharsMax } from './limits.ts'
 import { invalidValue, shown } from './schema.ts'
 
-export { isBuiltIn, partitionedCodec } from '@orbitkv/codecs'
+export { isBuiltIn, isRestored, partitionedCodec } from '@orbitkv/codecs'
 export { checkOptionNames, checkWellFormed, optionNames } from '../options.ts'
 export type {
   KeepExpiryOption,

@@ -1,7 +1,7 @@
 /** A typed keyspace inside a transaction, as returned by `TypedKeyspace.in`. */
 
 import { fromLatin1, toLatin1 } from '@orbitkv/bytes/portable'
-import type { Change, Keyspace, Range } from '@orbitkv/engine'
+import type { Change, Keyspace, Range, RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import { keepsLifetime, lifetimeAfter } from '../kept-expiry.ts'
 import { sumOf } from '../keyspaces/counters.ts'
@@ -9,7 +9,7 @@ import type { MergeLifetime } from '../keyspaces/database-types.ts'
 import { EntryCheck } from '../keyspaces/entry-check.ts'
 import { EntryReader, type Found, type OwnWrites } from '../keyspaces/index-reader.ts'
 import { lifetimeOfMerge, merged } from '../keyspaces/merged.ts'
-import { declaredIndex, type Reading } from '../keyspaces/reading.ts'
+import { asStored, declaredIndex, type Reading } from '../keyspaces/reading.ts'
 import type { StoreIndex } from '../keyspaces/store-index.ts'
 import { TypedReader } from '../keyspaces/typed-reader.ts'
 import type { KeepExpiryOption, KeyspaceTransaction } from '../keyspaces/types.ts'
@@ -20,16 +20,17 @@ import type { StoreTransaction } from './transaction.ts'
 
 const putOptionNames = [...optionNames.typedExpiry, 'ifAbsent']
 
+interface Put {
+  readonly change: Change
+  /** Set if the schema has dropped fields. Returns the change that keeps those of a record, by default the key's newest. */
+  readonly over?: (record?: RecordView) => Change
+}
+
 /** Encodes a keyspace's puts and deletes as changes. */
 export interface ChangesOf<Key, Value> {
-  /** With `isChecked`, the value is stored without passing through the schema. */
-  put(
-    key: Key,
-    value: Value,
-    options: ExpiryOptions & KeepExpiryOption,
-    bytesOf?: typeof toBytes,
-    isChecked?: boolean,
-  ): Change
+  put(key: Key, value: Value, options: ExpiryOptions & KeepExpiryOption, bytesOf?: typeof toBytes): Put
+  /** Stores a value without passing it through the schema. */
+  store(key: Key, value: Value, options: ExpiryOptions & KeepExpiryOption, bytesOf?: typeof toBytes): Change
   delete(key: Key, bytesOf?: typeof toBytes): Change
 }
 
@@ -90,12 +91,13 @@ export class TypedTransaction<Key, Value, IndexName extends string>
 
   put(key: Key, value: Value, options: ExpiryOptions & KeepExpiryOption & { readonly ifAbsent?: boolean } = {}): void {
     checkKnownOptions(options, putOptionNames, 'a put in a transaction')
-    const change = this.#changes.put(key, value, options)
+    const { change, over } = this.#changes.put(key, value, options)
     if (options.ifAbsent && this.has(key)) {
       const { revision } = this.#tx.find(change.keyspace, change.key, 0, change.key.length)!
       throw storeErrors.conflict({ found: revision, expected: 0 })
     }
-    this.#write(change)
+    const stored = over && this.has(key) && this.#tx.find(change.keyspace, change.key, 0, change.key.length)
+    this.#write(stored ? over(stored) : change)
   }
 
   merge(
@@ -106,9 +108,10 @@ export class TypedTransaction<Key, Value, IndexName extends string>
     checkKnownOptions(options, optionNames.expiry, 'a merge in a transaction')
     checkFunction(change, 'change')
     const { codecs, keyspace } = this.reading
-    const value = merged(change, () => this.get(key), codecs.schema, keyspace.record.name, key)
+    const stored = new TypedReader(asStored(this.reading))
+    const value = merged(change, () => stored.get(key), codecs.schema, keyspace.record.name, key)
     if (value === undefined) this.delete(key)
-    else this.#write(this.#changes.put(key, value, lifetimeOfMerge(options), undefined, true))
+    else this.#write(this.#changes.store(key, value, lifetimeOfMerge(options)))
     return value
   }
 
