@@ -7,7 +7,7 @@ import { type TestContext, test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { openShards, serve } from '@orbitkv/http/suite'
 import { runInProcess } from '@orbitkv/node/in-process'
-import { type OrbitDatabase, openDatabase, tuple, u32 } from 'orbitkv'
+import { type OrbitDatabase, openDatabase, structured, tuple, u32, utf8 } from 'orbitkv'
 import { root, temporaryFolder } from '../support/files.ts'
 import { mapAll } from '../support/iterables.ts'
 
@@ -47,6 +47,18 @@ test('columns and members take the spelling and the types of the stored fields',
     { id: 'c', lastSeen: null, zip: '', visits: null },
     { id: 'd', lastSeen: march, visits: 7 },
     { id: 'e', email: 'e', lastSeen: march },
+  ])
+})
+
+test('a row is stored in the bytes that the codec gives its record', async (t) => {
+  const { load, using } = await prepare(t)
+  const types = 'at:date,big:bigint,n:number,ok:boolean'
+  const text = 'id,at,big,n,ok,text\na,2026-03-05T10:15Z,-7,09.50,t,[é\\\nb,,,1e21,,\n'
+  assert.equal(await load(text, `--key id --keyspace a --types ${types},text:string`), '')
+  const raw = { value: { ...utf8, name: 'structured' } }
+  assert.deepEqual(await using((db) => mapAll(db.keyspace('a', raw).range(), ({ value }) => value)), [
+    structured().encode({ id: 'a', at: march, big: -7n, n: 9.5, ok: true, text: '[é\\' }),
+    structured().encode({ id: 'b', at: null, big: null, n: 1e21, ok: null, text: '' }),
   ])
 })
 

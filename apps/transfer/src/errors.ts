@@ -10,7 +10,7 @@ export const cliErrors = defineErrors('cli', {
     text: '{what} is not {encoding}: {given}; write it in {encoding}, or leave out --{encoding}',
   },
   keyspace_unfit: { retry: 'no', text: 'the keyspace {keyspace} cannot take this file: {problem}; {advice}' },
-  wrong_type: { retry: 'no', text: '{problem}' },
+  wrong_type: { retry: 'no', text: '{problem}; write {form}' },
   function_index: {
     retry: 'no',
     text: 'only the application can compute the index {index} of {keyspace}; define the index by its fields, or stop whatever has the store open and import with --data',

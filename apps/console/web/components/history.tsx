@@ -55,7 +55,7 @@ export function History({ address: { key, keyspace }, form, revision, onLoad }: 
       integer(own),
       <time key="time">{utcTime(time)}</time>,
       value === undefined ? type : <code class="clip">{form.summaryOf(value)}</code>,
-      <span key="actions" class="row end">
+      <span key="actions" class="row actions">
         {own === revision && <span class="muted">current</span>}
         {value !== undefined && own !== revision && onLoad && (
           <button type="button" class="small" onClick={() => onLoad(value, expiresAt)}>

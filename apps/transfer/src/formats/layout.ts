@@ -132,13 +132,14 @@ async function openCsv(window: Window, flags: LayoutFlags, context: MappingConte
   /** As in PostgreSQL, quotes make a text of a cell that would otherwise be null. */
   function withNulls(record: Cells): Cells {
     let cells: (string | null)[] | undefined
-    for (const [index, { type, keepsEmpty }] of nullable) {
-      const cell = record[index]
-      if (!nulls.includes(cell as string) || (cell === '' && keepsEmpty)) continue
-      if (type === 'string' && (cell === '' ? isQuoted(index) : parser.isQuoted(row, index))) continue
-      cells ??= [...record]
-      cells[index] = null
-    }
+    if (nulls.some((marker) => record.includes(marker)))
+      for (const [index, { type, keepsEmpty }] of nullable) {
+        const cell = record[index]
+        if (!nulls.includes(cell as string) || (cell === '' && keepsEmpty)) continue
+        if (type === 'string' && (cell === '' ? isQuoted(index) : parser.isQuoted(row, index))) continue
+        cells ??= [...record]
+        cells[index] = null
+      }
     return cells ?? record
   }
   let repeatedHeaders = 0

@@ -31,7 +31,14 @@ export function fieldFault(name: string, fault: string, field = 0): Unmapped {
 
 export function misfitFault({ fault, remedy }: Misfit, { origin }: Column, field: number): Unmapped {
   const isClash = origin === 'stored'
-  return { fault, field, remedy: remedy ?? (isClash ? 'name its type with the flag --types' : undefined), isClash }
+  return {
+    fault,
+    field,
+    remedy:
+      remedy ??
+      (isClash ? 'name it with --null if it marks a missing value, or name its type with the flag --types' : undefined),
+    isClash,
+  }
 }
 
 export function fieldName({ fields }: JsonRecord, wanted: string): string | undefined {
@@ -86,6 +93,9 @@ export function rowWriter(
   }
   const hasJson = columns.some(({ type }) => /json/.test(type))
   const isRich = holdsJson(destination?.codecs.value) && columns.some(({ type }) => /^(date|bigint)/.test(type))
+  // An object lists names that are integers first.
+  const isFlat = columns.every(({ name, type }) => !/json|]/.test(type) && !/^\d+$/.test(name))
+  const isPacked = isRich && isFlat && destination?.codecs.value?.name === 'structured' && checked.paths.length === 0
   const hasPrototypeName = names.includes('__proto__')
   function asObject(cells: Cells): Uint8Array | Unmapped {
     const record: Record<string, unknown> = hasPrototypeName ? Object.create(null) : {}
@@ -100,13 +110,16 @@ export function rowWriter(
     const isLarge = charsOf(cells) > smallRowChars
     const fault = isLarge ? sizeFault(cells, valueBytesMax) : undefined
     if (fault !== undefined) return fault
-    if (isRich || (hasJson && destination && cells.some((cell) => cell?.includes('"$')))) return asObject(cells)
+    if ((isRich && (isLarge || !isPacked)) || (hasJson && destination && cells.some((cell) => cell?.includes('"$'))))
+      return asObject(cells)
     const parts: Uint8Array[] = []
     let json = '{'
     let comma = ''
+    let marker = ''
     for (let i = 0; i < labels.length; i++) {
-      const cell = cellJson(cells[i] ?? null, columns[i], forms)
+      const cell = (isPacked ? packedCell : cellJson)(cells[i] ?? null, columns[i], forms)
       if (typeof cell !== 'string') return misfitFault(cell, columns[i], i)
+      if (isPacked && columns[i].type !== 'string' && cell[0] === '[') marker = '!'
       if (isLeftOut(i, cells[i], cell === 'null')) continue
       json += `${comma}${labels[i]}${cell}`
       comma = ','
@@ -115,11 +128,19 @@ export function rowWriter(
       parts.push(Buffer.from(json))
       json = ''
     }
-    const last = Buffer.from(`${json}}`)
+    const last = Buffer.from(`${marker}${json}}`)
     const value = isLarge ? Buffer.concat([...parts, last]) : last
     const misfit = checked.paths.length > 0 ? indexMisfit(checked, JSON.parse(value.toString())) : undefined
     return misfit === undefined ? value : { fault: misfit, field: 0, isClash: true }
   }
+}
+
+/** A cell as `structured` stores it, since the codec would add half to the time of an import. Spec: docs/formats/keyspaces-v2.md */
+function packedCell(cell: string | null, column: Column, forms: CellForms): string | Misfit {
+  if (column.type === 'string') return cellJson(cell, column, forms)
+  const value = cellValue(cell, column, forms)
+  if (typeof value === 'bigint') return `["BigInt","${value}"]`
+  return value instanceof Date ? `["Date",${value.getTime()}]` : value instanceof Misfit ? value : `${value}`
 }
 
 /** Writes one cell as a value: as it is for a plain key, and by the value codec for a keyspace. */

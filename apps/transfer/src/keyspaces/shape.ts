@@ -50,7 +50,7 @@ export async function shapeOf(keyspace: KeyspaceDefinition, scan: Scanner): Prom
     for (const reverse of [false, true]) {
       const limit = index ? entriesPerEnd : recordsPerEnd
       for await (const record of scan(view, { range: { reverse }, index, limit, keysOnly: !view.holdsJson })) {
-        if (keyspace.keyCodec.endsWith('tuple')) keys.push(elementsOf(view, record))
+        if (view.key?.name.endsWith('tuple')) keys.push(elementsOf(view, record))
         if (view.holdsJson) values.push(...decoded(view, record.value))
       }
     }

@@ -16,27 +16,36 @@ const dateTime =
 export function readDate(text: string, { timeZone, dateOrder }: DateForm): Date | undefined {
   const parts = dateTime.exec(text)
   if (parts === null || (parts[1] === undefined && dateOrder === undefined)) return undefined
-  const year = Number(parts[1] ?? parts[6])
-  const month = Number(parts[2] ?? parts[dateOrder === 'dmy' ? 5 : 4])
-  const day = Number(parts[3] ?? parts[dateOrder === 'dmy' ? 4 : 5])
-  const date = new Date(0)
-  const midnight = date.setUTCFullYear(year, month - 1, day)
-  if (month < 1 || month > 12 || date.getUTCDate() !== day) return undefined
-  if (parts[7] === undefined) return date
-  const [hour, minute, second] = [Number(parts[7]), Number(parts[8]), Number(parts[9] ?? 0)]
-  const [fraction, half, zone] = [parts[10], parts[11], parts[12]]
+  const year = integerOf(parts[1] ?? parts[6])
+  const month = integerOf(parts[2] ?? parts[dateOrder === 'dmy' ? 5 : 4])
+  const day = integerOf(parts[3] ?? parts[dateOrder === 'dmy' ? 4 : 5])
+  // `Date.UTC` takes the year 26 for 1926. The calendar repeats after 400 years.
+  const midnight = Date.UTC(year + 400, month - 1, day) - 146_097 * dayMs
+  if (month < 1 || month > 12 || day < 1 || (day > 28 && new Date(midnight).getUTCDate() !== day)) return undefined
+  if (parts[7] === undefined) return new Date(midnight)
+  const hour = integerOf(parts[7])
+  const minute = integerOf(parts[8])
+  const second = integerOf(parts[9] ?? '')
+  const half = parts[11]
+  const zone = parts[12]
   if (hour > (half ? 12 : 23) || minute > 59 || second > 59 || (zone ?? timeZone) === undefined) return undefined
   const hours = half ? (hour % 12) + (half.toUpperCase() === 'PM' ? 12 : 0) : hour
-  const ms = fraction === undefined ? 0 : Number(fraction.padEnd(3, '0').slice(0, 3))
+  const ms = parts[10] === undefined ? 0 : integerOf(parts[10].padEnd(3, '0'), 0, 3)
   const local = midnight + ((hours * 60 + minute) * 60 + second) * 1000 + ms
-  date.setTime(local - (zone === undefined ? zoneOf(timeZone!).offsetOfLocal(local) : offsetOf(zone)))
-  return date
+  return new Date(local - (zone === undefined ? zoneOf(timeZone!).offsetOfLocal(local) : offsetOf(zone)))
+}
+
+/** `Number` takes several times as long. */
+function integerOf(digits: string, start = 0, end: number = digits.length): number {
+  let value = 0
+  for (let at = start; at < end; at++) value = 10 * value + digits.charCodeAt(at) - 48
+  return value
 }
 
 /** The milliseconds of an offset such as `+01`, `-0330` or `+00:53:28`. `Z` and `UTC` have none. */
 function offsetOf(zone: string): number {
   if (zone[0] !== '+' && zone[0] !== '-') return 0
-  if (zone.length === 3) return Number(zone) * 3_600_000
+  if (zone.length === 3) return integerOf(zone, 1) * (zone[0] === '-' ? -3_600_000 : 3_600_000)
   const [hours, minutes, seconds = 0] = zone.match(/\d\d/g)!.map(Number)
   return (zone[0] === '-' ? -1000 : 1000) * ((hours * 60 + minutes) * 60 + seconds)
 }

@@ -48,7 +48,7 @@ export class KeyReader {
     if (!this.#hasElements(text)) return this.#view.keyFrom(text)
     const ends = text.trimStart()[0] === '[' ? [] : await this.#endsAfter([])
     if (ends.length > 0 && ends.every(({ length }) => length > 1))
-      throw wrongType(`a key has several elements here; write it as in ${jsonOf(ends[0])}`)
+      throw wrongType('a key has several elements here', `it as in ${jsonOf(ends[0])}`)
     return this.#view.keyFrom(jsonOf(await this.#elements(text, [], true)))
   }
 
@@ -62,7 +62,7 @@ export class KeyReader {
   }
 
   #hasElements(text: string | undefined): text is string {
-    return text !== undefined && !encoded.test(text) && (!!this.#index || this.#view.named.keyCodec.endsWith('tuple'))
+    return text !== undefined && !encoded.test(text) && (!!this.#index || !!this.#view.key?.name.endsWith('tuple'))
   }
 
   async #elements(text: string, before: readonly unknown[], isKey = false): Promise<unknown[]> {
@@ -121,15 +121,15 @@ function bareElement(text: string, types: readonly TextType[]): unknown {
   if (other === undefined) {
     const value = type === 'string' ? text : readTyped(text.trim(), type)
     if (value !== undefined) return value
-    const tag = type === 'number' && readTyped(text, 'date') ? `; for a Date, write {"$date":"${text}"}` : ''
-    throw wrongType(`${shown(text)} is not ${formOfType(type)}, which is what is stored here${tag}`)
+    const tag = type === 'number' && readTyped(text, 'date') ? `{"$date":"${text}"} for a Date` : 'one'
+    throw wrongType(`${shown(text)} is not ${formOfType(type)}, which is what is stored here`, tag)
   }
   const typed = ['number', 'date', ...types].find(
     (one) => one !== 'string' && readTyped(text, one as TextType) !== undefined,
   )
   if (typed === undefined && types.includes('string')) return text
   const forms = [...(typed ? [readTyped(text, typed as TextType)] : []), text].map((one) => jsonOf([one]))
-  throw wrongType(`the types ${types.join(' and ')} are stored here; write ${forms.join(' or ')}`)
+  throw wrongType(`the types ${types.join(' and ')} are stored here`, forms.join(' or '))
 }
 
 /** An element whose type was written out. */
@@ -142,8 +142,8 @@ function writtenElement(element: unknown, types: readonly TextType[], isKey: boo
   // JSON has no form of its own for these two.
   if (meant !== undefined && (type === 'date' || type === 'bigint')) return meant
   if (meant === undefined && isKey) return element
-  const advice = meant === undefined ? '' : `; write ${jsonOf(meant)}`
-  throw wrongType(`${jsonOf(element).slice(0, 60)} is not ${formOfType(type)}, which is what is stored here${advice}`)
+  const form = meant === undefined ? 'one' : jsonOf(meant)
+  throw wrongType(`${jsonOf(element).slice(0, 60)} is not ${formOfType(type)}, which is what is stored here`, form)
 }
 
 function jsonOf(value: unknown): string {
@@ -154,6 +154,6 @@ function shown(text: string): string {
   return JSON.stringify(text.slice(0, 60))
 }
 
-function wrongType(problem: string): Error {
-  return cliErrors.wrong_type({ problem })
+function wrongType(problem: string, form: string): Error {
+  return cliErrors.wrong_type({ problem, form })
 }

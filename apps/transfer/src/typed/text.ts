@@ -47,7 +47,7 @@ export function readTyped(text: string, type: TextType, dates: DateForm = {}): u
     case 'string':
       return text
     case 'date':
-      return text[0] === '{' ? ifOfType(readJson(text), type) : readDate(text, dates)
+      return text[0] === '{' ? readTaggedDate(text) : readDate(text, dates)
     case 'bigint':
       return /^[+-]?\d{1,1000}$/.test(text) ? BigInt(text) : ifOfType(readJson(text), type)
     case 'boolean': {
@@ -57,6 +57,7 @@ export function readTyped(text: string, type: TextType, dates: DateForm = {}): u
     case 'json':
       return readJson(text)
   }
+  if (type === 'number' && plainNumber.test(text)) return Number(text) + 0
   if (type.endsWith(']'))
     return text[0] === '{' ? readArray(text, itemOf(type), dates) : conform(readJson(text), type, dates)
   const digits = numberJson(text, type)
@@ -88,6 +89,11 @@ export function conform(value: unknown, type: TextType, dates: DateForm = {}): u
 
 function ifOfType(value: unknown, type: TextType): unknown {
   return typeOfValue(value) === type ? value : undefined
+}
+
+function readTaggedDate(text: string): Date | undefined {
+  const value = readJson(text)
+  return value instanceof Date && !Number.isNaN(value.getTime()) ? value : undefined
 }
 
 function readJson(text: string): unknown {

@@ -38,8 +38,10 @@ export function scopeRoutes({ router }: WorkerContext): Route[] {
               true,
             )
           const partitions = keyCodec === partitionedCodec && !mayList() ? [...named].filter((one) => mayList(one)) : []
-          // Counts, and the failure of a build, tell of the records of other partitions.
-          const local = indexes.filter(({ global }) => !global).map(({ scanned: _s, failure: _f, ...index }) => index)
+          // Counts, and the state of a build, tell of the records of other partitions.
+          const local = indexes
+            .filter(({ global, isBuilt }) => isBuilt && !global)
+            .map(({ scanned: _, ...index }) => index)
           return partitions.length === 0 ? [] : { name, keyCodec, valueCodec, indexes: local, partitions }
         })
         return { json: { keyspaces } }
