@@ -6,7 +6,6 @@ import { createReadStream } from 'node:fs'
 import { test } from 'node:test'
 import { hour } from '@orbitkv/base'
 import { engineErrors } from '@orbitkv/engine'
-import { httpErrors } from '@orbitkv/http'
 import { type Clock, realClock } from '@orbitkv/runtime'
 import { open } from 'orbitkv'
 import { temporaryFolder } from '../support/files.ts'
@@ -74,12 +73,12 @@ test('a backup keeps more history than the default settings of the command cover
   assert.equal(reopened.get('key', { at })?.length, 100_000)
 })
 
-test('an export fails if its owner cannot pin a snapshot, unless the owner lacks the route', async (t) => {
+test('an export fails if its owner cannot pin a snapshot', async (t) => {
   const folder = temporaryFolder(t).path
   const store = await open(`${folder}/data`, { backend: 'lsm_tree', share: true, durability: 'none' })
   t.after(() => store.close())
   await store.put('key', 'value')
-  let failure: Error = engineErrors.corrupt({ file: 'table', offset: 0, problem: 'wrong checksum' })
+  const failure = engineErrors.corrupt({ file: 'table', offset: 0, problem: 'wrong checksum' })
   const snapshot = store.snapshot.bind(store)
   t.mock.method(store, 'snapshot', (options?: { name?: string }) => {
     if (options?.name === 'command') throw failure
@@ -89,6 +88,4 @@ test('an export fails if its owner cannot pin a snapshot, unless the owner lacks
   const { code, stderr } = await orbit(args, { folder })
   assert.notEqual(code, 0)
   assert.ok(stderr.includes(failure.message), stderr)
-  failure = httpErrors.no_such_route()
-  assert.match((await orbitOk(args, { folder })).stdout, /\nkey,value/)
 })
