@@ -29,10 +29,12 @@ test('a state may be a union, and gets only the properties that are new to it', 
       methods,
       views: { all: (ctx) => ctx.state },
     })
-    await using actors = await openActors(path, { actors: [Cart] })
+    const actors = await openActors(path, { actors: [Cart] })
+    t.after(() => actors.close())
     await actors.get(Cart, 'a')[method]()
     assert.deepEqual(await actors.get(Cart, 'a').read(), expected)
     assert.deepEqual((await actors.query(Cart, { view: 'all' })).actors[0].value, expected)
+    await actors.close()
   }
 })
 

@@ -39,6 +39,7 @@ export function encodeSignal(value: unknown): string {
 
 /** Without `what`, the value is not checked. */
 export function packValue(value: unknown, what?: string): string {
+  if (typeof value === 'string' || Number.isFinite(value)) return JSON.stringify(value)
   const packed = packBytes({ value }, what)
   if ('types' in packed) return typesMarker + JSON.stringify(packed)
   return 'bytes' in packed ? bytesMarker + JSON.stringify(packed) : JSON.stringify(value)

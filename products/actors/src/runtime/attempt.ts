@@ -27,10 +27,9 @@ import { type Environment, isFailure, resume } from './environment.ts'
 import type { AttemptMark, Job } from './job.ts'
 import { hostedTypeOf, isExclusiveJob, isRefusal, isSharedJob } from './job-checks.ts'
 import { chooseInstance, deactivate, undoCreation } from './lifecycle.ts'
-import type { Blocker } from './mailbox.ts'
+import type { Decision } from './mailbox.ts'
 import type { Permits } from './permits.ts'
 import { askParent } from './queued-children.ts'
-import type { Decision } from './rule.ts'
 import { isDiscarded, keepForTurn, recordPassing, runTrial, type Trial, takeKept } from './trial.ts'
 import { ShardTurn } from './turn.ts'
 import type { Method } from './unfinished.ts'
@@ -311,7 +310,7 @@ export class Attempt {
   }
 
   /** Ends with the lock, unless the job has an outcome or must be decided again. */
-  *#wait(decision: Decision<Blocker>, isHeld: boolean): Steps<string | undefined> {
+  *#wait(decision: Decision, isHeld: boolean): Steps<string | undefined> {
     const { mailbox, address } = this.activation
     const { mark, predecessor } = this.job
     // Waiting for the disk outside the list would let later jobs overtake this one. The check is repeated under the lock.
@@ -394,7 +393,7 @@ export class Attempt {
   }
 
   /** A message, reminder or run `isPatient` behind a method, and waits for as long as that takes. */
-  #enqueue(decision: Decision<Blocker>, isPatient = false): Promise<void> {
+  #enqueue(decision: Decision, isPatient = false): Promise<void> {
     this.#waitingSinceMs = isPatient ? undefined : (this.#waitingSinceMs ?? this.#environment.shard.clock.monotonic())
     return this.activation.mailbox.wait(this, decision)
   }

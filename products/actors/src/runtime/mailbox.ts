@@ -15,7 +15,7 @@ import type { Activation } from './activation.ts'
 import type { Attempt } from './attempt.ts'
 import { deadlock } from './deadlocks.ts'
 import { assertRoom, isExclusiveJob } from './job-checks.ts'
-import { type Call, type Decision, decide, type Earlier, mayRun } from './rule.ts'
+import { type Call, decide, type Earlier, type Verdict } from './rule.ts'
 import { phaseOf } from './run-states.ts'
 import { letsGo, type Method, tokenOf, type Unfinished } from './unfinished.ts'
 
@@ -28,10 +28,14 @@ export interface MailboxTotals {
   background: number
 }
 
-export interface Blocker extends Earlier {
+interface Blocker extends Earlier {
   /** Absent for the lock, and for a call that is next. */
   readonly method?: Method
 }
+
+export type Decision =
+  | { readonly verdict: 'run'; readonly by?: undefined }
+  | { readonly verdict: Exclude<Verdict, 'run'>; readonly by: Blocker }
 
 interface Waiter {
   readonly attempt: Attempt
@@ -48,6 +52,7 @@ interface Waiter {
 const waiterBytes = 1024
 /** Further messages, reminders and runs of a shard wait on their timers, so that they cannot crowd the holders out of the scheduler. */
 const backgroundMax = 1000
+const mayRun: Decision = { verdict: 'run' }
 const nextCall: Blocker = { kind: 'default', state: 'working', isSameMethod: false, isCaller: false }
 
 export class Mailbox {
@@ -72,10 +77,12 @@ export class Mailbox {
     return this.#waiters.flatMap(({ attempt, wake, isResuming }) => (wake && !isResuming ? attempt : []))
   }
 
-  decide(attempt: Attempt, call?: Call): Decision<Blocker> {
+  /** The attempt runs unless an earlier method stands in its way. The first that does so decides. */
+  decide(attempt: Attempt, call?: Call): Decision {
     const isQuiet = !this.unfinished?.runs.size && this.#waiters.length === 0 && attempt.place === undefined
     if (isQuiet && this.#isFreeFor(attempt)) return mayRun
-    return decide(call ?? this.#callOf(attempt), this.#earlier(attempt))
+    call ??= this.#callOf(attempt)
+    return this.#behindRuns(attempt, call) ?? this.#behindOthers(attempt, call) ?? mayRun
   }
 
   tryLock(attempt: Attempt, isResuming = false): boolean {
@@ -97,7 +104,7 @@ export class Mailbox {
   }
 
   /** Acts on `wait` or `refuse`. Resolves once the attempt has the lock, or when `leave` ends its wait. */
-  wait(attempt: Attempt, { verdict, by }: Decision<Blocker>): Promise<void> {
+  wait(attempt: Attempt, { verdict, by }: Decision): Promise<void> {
     const activation = this.#activation
     const { job } = attempt
     if (verdict === 'refuse') throw this.#refusal(attempt, by)
@@ -205,32 +212,38 @@ export class Mailbox {
     return [...this.unfinished!.working].some(({ header, callers }) => !header!.receipt && callers?.includes(token))
   }
 
-  /** The runs of the default kind that may keep the attempt out. */
-  *#runsBefore(attempt: Attempt): Iterable<Blocker> {
-    if (this.unfinished === undefined) return
+  /** Asks the rule about the runs of the default kind. */
+  #behindRuns(attempt: Attempt, call: Call): Decision | undefined {
+    if (this.unfinished === undefined) return undefined
     const { working, byName } = this.unfinished.refresh()
     const { run, method: name } = attempt.job
     const own = this.#methodOf(attempt)
-    for (const method of working) if (method !== own) yield this.#blocker(attempt, method, false)
-    // A run that has begun has had this check, and the id of a started one says which runs are the same.
-    if (run !== undefined && (own?.header?.queuedAs === undefined || own.header.isStarted)) return
-    for (const method of byName.get(name) ?? []) {
-      if (method !== own && !(run && method.state === 'queued')) yield this.#blocker(attempt, method, true)
+    for (const method of working) {
+      const decision = method !== own && behind(call, this.#blocker(attempt, method, false))
+      if (decision) return decision
     }
+    // A run that has begun has had this check, and the id of a started one says which runs are the same.
+    if (run !== undefined && (own?.header?.queuedAs === undefined || own.header.isStarted)) return undefined
+    for (const method of byName.get(name) ?? []) {
+      if (method === own || (run && method.state === 'queued')) continue
+      const decision = behind(call, this.#blocker(attempt, method, true))
+      if (decision) return decision
+    }
+    return undefined
   }
 
-  *#earlier(attempt: Attempt): Iterable<Blocker> {
-    const { label } = this.#activation
-    yield* this.#runsBefore(attempt)
-    if ((this.#next?.order ?? Infinity) < attempt.arrival) yield nextCall
+  /** Asks the rule about the call that is next, the exclusive methods and the lock. */
+  #behindOthers(attempt: Attempt, call: Call): Decision | undefined {
+    let decision = (this.#next?.order ?? Infinity) < attempt.arrival ? behind(call, nextCall) : undefined
     if (this.unfinished?.isQueued(this.#methodOf(attempt))) {
       const holders = this.unfinished.holders.map((method) => this.#blocker(attempt, method, false))
-      yield holders.find(({ isCaller }) => isCaller) ?? holders[0]
+      decision ??= behind(call, holders.find(({ isCaller }) => isCaller) ?? holders[0])
     }
-    if (this.#isFreeFor(attempt)) return
+    if (decision !== undefined || this.#isFreeFor(attempt)) return decision
     // A method of the chain may already have returned without awaiting this call.
-    const isInChain = attempt.job.origin?.chain.some((actor) => labelOf(actor) === label) === true
-    yield { ...nextCall, state: 'executing', isCaller: isInChain && this.#activation.waits.callees.length > 0 }
+    const isInChain = attempt.job.origin?.chain.some((actor) => labelOf(actor) === this.#activation.label) === true
+    const isCaller = isInChain && this.#activation.waits.callees.length > 0
+    return behind(call, { kind: 'default', state: 'executing', isSameMethod: false, isCaller })
   }
 
   #blocker({ job }: Attempt, method: Method, isSameMethod: boolean): Blocker {
@@ -253,7 +266,7 @@ export class Mailbox {
   /** The first waiter that a run has kept out, and no longer does. */
   get #next(): Waiter | undefined {
     return this.#waiters.find(
-      ({ attempt, keptBy }) => keptBy === 'default' && !decide(this.#callOf(attempt), this.#runsBefore(attempt)).by,
+      ({ attempt, keptBy }) => keptBy === 'default' && !this.#behindRuns(attempt, this.#callOf(attempt)),
     )
   }
 
@@ -286,13 +299,15 @@ export class Mailbox {
   }
 
   #insert(waiter: Waiter): Waiter {
-    this.#waiters.splice(this.#waiters.findLastIndex(({ order }) => order <= waiter.order) + 1, 0, waiter)
+    if ((this.#waiters.at(-1)?.order ?? -1) <= waiter.order) this.#waiters.push(waiter)
+    else this.#waiters.splice(this.#waiters.findLastIndex(({ order }) => order <= waiter.order) + 1, 0, waiter)
     return waiter
   }
 
   #drop(waiter: Waiter): void {
     const index = this.#waiters.indexOf(waiter)
-    if (index >= 0) this.#waiters.splice(index, 1)
+    if (index === 0) this.#waiters.shift()
+    else if (index > 0) this.#waiters.splice(index, 1)
   }
 
   #sleep(waiter: Waiter, isBlocked: boolean): Promise<void> {
@@ -327,6 +342,11 @@ export class Mailbox {
     this.contenders += isBlocked ? -1 : 1
     if (attempt.job.mark !== undefined) totals.background += isBlocked ? 1 : -1
   }
+}
+
+function behind(call: Call, by: Blocker): Decision | undefined {
+  const verdict = decide(call, by)
+  return verdict === 'run' ? undefined : { verdict, by }
 }
 
 /** If so, a message that waits for the method must let the later signals of its sender pass. See overtaking.ts. */

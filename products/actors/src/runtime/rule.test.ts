@@ -19,7 +19,7 @@ test('each kind of call meets each kind of earlier method as the manual says', (
       for (const state of ['executing', 'working', 'asleep', 'queued'] as const)
         for (const flags of [0, 1, 2, 3]) {
           const earlier = { kind, state, isSameMethod: flags > 1, isCaller: flags % 2 === 1 }
-          assert.equal(decide(call, [earlier]).verdict, expected(call, earlier), JSON.stringify([call, earlier]))
+          assert.equal(decide(call, earlier), expected(call, earlier), JSON.stringify([call, earlier]))
         }
 })
 

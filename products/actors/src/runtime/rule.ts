@@ -57,17 +57,8 @@ export const rows: readonly Row[] = [
   row('any', 'is asleep, `reentrant` or `exclusive`, or awaits the call', 'run', () => true),
 ]
 
-export type Decision<One> =
-  | { readonly verdict: 'run'; readonly by?: undefined }
-  | { readonly verdict: Exclude<Verdict, 'run'>; readonly by: One }
-
-export const mayRun = { verdict: 'run' } as const
-
-/** The call runs unless one of the earlier methods stands in its way. The first that does so decides. */
-export function decide<One extends Earlier>(call: Call, earlier: Iterable<One>): Decision<One> {
-  for (const by of earlier) {
-    const { verdict } = rows.find(({ applies }) => applies(call, by))!
-    if (verdict !== 'run') return { verdict, by }
-  }
-  return mayRun
+export function decide(call: Call, earlier: Earlier): Verdict {
+  let index = 0
+  while (!rows[index].applies(call, earlier)) index++
+  return rows[index].verdict
 }

@@ -147,8 +147,11 @@ export class Runs {
 
   /** Describes the exclusive method that holds an actor, or the one that matters to an exclusive run of it. */
   describeHolder(address: ActorAddress, id?: string): Pick<RunInfo, 'heldBy'> {
-    const { holders, runs } = this.unfinishedOf(address)
-    if (id !== undefined && runs.get(id)?.kind !== 'exclusive') return {}
+    const { records, registry } = this.#environment
+    const run = id === undefined ? undefined : records.get('runs', address.key(id))?.header
+    const isListed = run ? !run.failure && kindOf(this.#environment, address, run) === 'exclusive' : !id
+    if (!isListed || (!run && !registry.find(address.type)?.manifest.exclusive)) return {}
+    const { holders } = this.unfinishedOf(address)
     const holder = holders.find((one) => one.id === id) ?? holders.at(0)
     return holder === undefined ? {} : { heldBy: { method: holder.name, run: holder.header && holder.id } }
   }
