@@ -54,7 +54,6 @@ for (const place of placeNames) {
     type User = { phone: string | null }
     const kinds = { function: { by: (user: User) => user.phone }, fields: { fields: ['phone'] as ['phone'] } }
     for (const [kind, index] of Object.entries(kinds)) {
-      if (kind === 'fields' && place !== 'Embedded') continue
       const strict = db.keyspace<User>(`strict ${kind}`, { indexes: { byPhone: { ...index, unique: true } } })
       await strict.batch().put('a', { phone: null }).put('b', { phone: '1' }).commit()
       await assert.rejects(strict.put('c', { phone: null }), { code: 'store.not_unique', message: /skipNull/ })

@@ -38,6 +38,10 @@ export const kvErrors = defineErrors('kv', {
     retry: 'no',
     text: 'the index {index} of {keyspace} was dropped or never created; await its ready() as a user who may read and write the whole keyspace',
   },
+  needs_upgrade: {
+    retry: 'no',
+    text: '{what} needs cluster version {needed}, and this cluster has {found}; upgrade every node first',
+  },
   too_many_indexes: { retry: 'no', text: 'the keyspace {keyspace} would have more than {max} indexes' },
   too_many_keyspaces: { retry: 'no', text: 'the shard has {max} keyspaces already' },
   reply_too_large: {

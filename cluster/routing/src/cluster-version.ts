@@ -12,6 +12,8 @@
 export const clusterVersions = {
   /** Actors write format 6: removed properties, structured values, the messages of children, and runs that follow cancelled ones. */
   actorRecords: 10,
+  /** Shards maintain an index of fields with `skipNull`. */
+  skipNull: 10,
 } as const
 
 /** The version of the last release, which is the oldest whose nodes can run beside this one. */

@@ -62,6 +62,7 @@ const commonStatuses: Statuses = {
     'kv.keyspace_indexed',
     'kv.stale_entries',
     'kv.index_missing',
+    'kv.needs_upgrade',
     'kv.too_many_indexes',
     'store.index_building',
     'store.index_failed',

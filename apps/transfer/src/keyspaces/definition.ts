@@ -28,6 +28,7 @@ const index = {
   unique: v.boolean(),
   multiEntry: flag,
   ignoreCase: flag,
+  skipNull: flag,
   global: flag,
   defaults: v.optional(v.array(v.array(v.nullable(v.string())))),
   source: v.optional(v.number()),

@@ -11,7 +11,7 @@
 import { OrbitError } from '@orbitkv/base'
 import { equalBytes } from '@orbitkv/bytes'
 import { type Change, gather, Loads } from '@orbitkv/engine'
-import { toPlainError } from '@orbitkv/routing'
+import { clusterVersions, toPlainError } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import {
   type IndexRecord,
@@ -40,7 +40,7 @@ export function changesIndexes({ action }: KeyspaceRequest): boolean {
 }
 
 export function runKeyspaceRequest(
-  { store: { owner } }: Shard,
+  { store: { owner }, router }: Shard,
   request: KeyspaceRequest,
 ): KeyspaceState | Promise<KeyspaceState> {
   const { keyspace } = request
@@ -51,6 +51,10 @@ export function runKeyspaceRequest(
         keyspacesOf(owner).noteValueCodec(create(owner, keyspace), request.valueCodec)
       return describe(owner, keyspace)
     case 'declare':
+      if (router.clusterVersion < clusterVersions.skipNull && request.indexes.some(({ skipNull }) => skipNull)) {
+        const [needed, found] = [clusterVersions.skipNull, router.clusterVersion]
+        throw kvErrors.needs_upgrade({ what: 'an index with skipNull', needed, found })
+      }
       declare(owner, request)
       return describe(owner, keyspace)
     case 'check':

@@ -110,9 +110,9 @@ export function checkFieldClaims(
 }
 
 /** It does not name the other record, which the user may have no right to see. */
-function notUnique(owner: ShardOwner, { keyspace, index, claimant }: Claim): Error {
+function notUnique(owner: ShardOwner, { keyspace, index, claimed, claimant }: Claim): Error {
   const found = findIndex(owner, keyspace, index)
-  return found.notUnique(indexesOf(owner, keyspace), found.functions.formatKey(claimant), 'another key')
+  return found.notUnique(indexesOf(owner, keyspace), found.functions.formatKey(claimant), 'another key', claimed)
 }
 
 /** The sizes of the entries of fields that a mutation may write or delete. Throws if its value cannot be indexed. */

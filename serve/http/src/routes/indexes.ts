@@ -96,6 +96,7 @@ export function keyspaceRoute(router: Router): Route {
     label: indexName,
     fields: v.pipe(v.array(v.pipe(indexName, v.nonEmpty())), v.minLength(1), v.maxLength(fieldsMax)),
     ignoreCase: v.boolean(),
+    skipNull: v.optional(v.boolean()),
     defaults: v.array(v.array(v.nullable(v.pipe(v.string(), v.check(isStructured, 'expected a structured value'))))),
   })
   const indexes = v.pipe(v.array(v.union([ofFunction, ofFields])), v.maxLength(indexesMax))
