@@ -7,11 +7,10 @@ import type { ShardedTarget } from '@orbitkv/transfer'
 import { FolderTarget, queriedDatabases, ServerTarget, type Target } from '@orbitkv/transfer/targets'
 import type { OpenOptions, openConfig, Store } from 'orbitkv'
 import type { Client } from 'orbitkv/client'
-import { etcdDirectory } from '../config/etcd-keys.ts'
 import { isInImage } from '../config/image.ts'
-import { storeOptions } from '../config/store-options.ts'
 import { isClusterNode, nodeDirectoryError } from '../directory/cluster.ts'
-import { optionsFromRecord, storeRecord, validOptions, valueBytesMaxOf } from '../directory/recorded.ts'
+import { folderOptions } from '../directory/folder-options.ts'
+import { storeRecord, validOptions, valueBytesMaxOf } from '../directory/recorded.ts'
 import type { DataDirectory, StoreLocation } from '../directory/stores.ts'
 import { cliErrors } from '../errors.ts'
 import type { Arguments } from './args/parse.ts'
@@ -249,22 +248,6 @@ function beforeClose(store: Store, report: () => void): void {
     } finally {
       await store.close()
     }
-  }
-}
-
-export async function folderOptions(
-  config: Context['config'],
-  location: Pick<StoreLocation, 'directory'>,
-): Promise<OpenOptions> {
-  if (config.get('persistence.backend') === 'memory') throw cliErrors.memory_backend()
-  const { backend, ...options } = storeOptions(config)
-  // Unless a backend was set explicitly, an existing store opens with the backend that created it.
-  const isChosen = config.effective('persistence.backend').origin.kind !== 'default'
-  return {
-    ...options,
-    ...optionsFromRecord(config),
-    ...(isChosen && { backend }),
-    ...(location.directory === etcdDirectory ? (await import('@orbitkv/etcd')).etcdStoreOptions : {}),
   }
 }
 

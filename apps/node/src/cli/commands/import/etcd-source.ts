@@ -9,11 +9,11 @@ import { type DiskFile, realDisk } from '@orbitkv/runtime'
 import { open } from 'orbitkv'
 import { etcdDirectory } from '../../../config/etcd-keys.ts'
 import { clusterPath } from '../../../directory/cluster.ts'
+import { folderOptions } from '../../../directory/folder-options.ts'
 import { cliErrors } from '../../../errors.ts'
 import { counted } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { identityOf } from '../../credentials.ts'
-import { folderOptions } from '../../open-target.ts'
 
 export interface EtcdSource {
   /** The source's name in messages. It never includes credentials. */

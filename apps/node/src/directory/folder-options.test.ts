@@ -8,7 +8,7 @@ import { test } from 'node:test'
 import { hour, MiB } from '@orbitkv/base'
 import { open } from 'orbitkv'
 import { loadConfig } from '../config/load.ts'
-import { folderOptions } from './open-target.ts'
+import { folderOptions } from './folder-options.ts'
 
 /** Each differs from its default. */
 const recorded = {
