@@ -4,10 +4,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { clusterStatus, removeNode, shardsOn } from '@orbitkv/cluster'
 import { readStateFile } from '@orbitkv/replication'
-import { clusterVersionMin as last, SlotMap } from '@orbitkv/routing'
+import { clusterVersionMin as last, clusterVersionMax as next, SlotMap } from '@orbitkv/routing'
 import { type Machine, registerService, SimulatedCluster } from './index.ts'
-
-const next = last + 1
 
 function clusterAt(...versions: number[]) {
   const cluster = new SimulatedCluster({ seed: 1, services: [registerService], nodes: 0 })

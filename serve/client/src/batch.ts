@@ -47,8 +47,6 @@ export interface Caller {
   reject(error: unknown): void
   /** What it throws fails only this call. */
   readonly decode: ((result: never) => unknown) | undefined
-  /** Whether `decode` keeps none of the result's bytes, which then need no copy. */
-  readonly borrows: boolean | undefined
   /** Makes the call in another way, if its shard cannot run it as an operation of a batch. */
   readonly alone: (() => Promise<unknown>) | undefined
   readonly signal: AbortSignal | undefined
@@ -136,7 +134,7 @@ export class Batch {
         return void onEnd(hasReply)
       }
       const decode = ({ body }: Response): PackedResult[] => {
-        const results = readResults(body, (view, at) => (this.#callers[open[at]]?.borrows ? view : bytesFrom(view)))
+        const results = readResults(body, bytesFrom)
         if (results.length !== open.length) throw clientErrors.bad_reply({ status: 200 })
         hasReply = true
         return results

@@ -24,8 +24,6 @@ const nothing = {}
 export interface Sending<Result> {
   readonly snapshot?: string | undefined
   readonly decode?: ((result: never) => Result) | undefined
-  /** See `Caller.borrows`. */
-  readonly borrows?: boolean
   /** See `Caller.alone`. */
   readonly alone?: (() => Promise<Result>) | undefined
   /** Of a scan that needs only one shard. */
@@ -123,13 +121,13 @@ export class Batcher {
       const idempotencyKey = hasKeys ? transport.idempotencyKey(options) : undefined
       transport.beginCall()
       const hash = kind === 'write' && write === undefined ? hashOf(keyspace, key) : undefined
-      const { decode, borrows, alone, weight = key.length + (value?.length ?? 0) } = sending
+      const { decode, alone, weight = key.length + (value?.length ?? 0) } = sending
       const last = hash === undefined ? sending.last : this.#turns.last.get(hash)
       const first = write?.operations[0].key ?? key
       const slot = op === 'scan' ? sending.slot : transport.nodes.hasShards ? slotOfKey(first) : 0
       const turn = this.#turnFor(group, slot, weight, last, sending)
       const { batch } = turn
-      const caller: Caller = { operation, resolve, reject, decode, borrows, alone, signal }
+      const caller: Caller = { operation, resolve, reject, decode, alone, signal }
       assert(batch.size === 0 || turn.weight !== Infinity, 'a sent batch is full')
       batch.add(hasKeys ? { ...operation, idempotencyKey } : operation, caller)
       turn.weight += weight

@@ -136,6 +136,7 @@ testBoth('key patterns cover keys, ranges, cursors, conditions, leases and open 
   assert.equal((await send('POST /v1/txn', guess, { authorization: `Basic ${btoa('app:p@ss')}` })).status, 403)
   const { cursor } = await admin.page({ limit: 1 })
   assert.equal((await app.page({ prefix: 'app:', cursor })).entries.length, 1)
+  for (const cursor of [null, '']) assert.deepEqual(await admin.page({ cursor }), await admin.page())
   assert.equal(access.denials.entries(1)[0]?.user, 'app')
 
   const watch = app.watch({ prefix: 'app:' })

@@ -161,14 +161,15 @@ export function readPage<Result>(
   { snapshot, keyspace, takesSnapshot }: Scope & Pick<PackedOperation, 'takesSnapshot'>,
   options: RangeOptions,
 ): Promise<Result> {
-  const { prefix, gt, gte, lt, lte, reverse, limit = 100, keysOnly, cursor } = options
+  const { prefix, gt, gte, lt, lte, reverse, limit = 100, keysOnly } = options
+  const cursor = (options.cursor ?? '') === '' ? undefined : options.cursor!
   checkNames(options, 'range')
   const index = keyspace?.index
   const scan = { prefix, gt, gte, lt, lte, reverse, limit, cursor, index }
   const operation = { op: 'scan', key: '', keyspace, keysOnly, takesSnapshot, scan } as const
   for (const name of boundNames) if (scan[name] !== undefined) checkBytes(scan[name], name)
   checkInteger('limit', limit, 1, scanEntriesMax)
-  if (cursor !== undefined && (typeof cursor !== 'string' || cursor === ''))
+  if (cursor !== undefined && typeof cursor !== 'string')
     throw clientErrors.bad_argument({ name: 'cursor', expected: 'that of the previous page' })
   const slot = transport.nodes.hasShards ? transport.loadQueries.loaded?.slotOfRange(scan) : 0
   // Scans without a slot that share a request go to every shard, which a range of one hash tag need not depend on.

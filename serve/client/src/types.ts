@@ -124,8 +124,8 @@ export interface RangeOptions extends Bounds, ReadOptions {
   readonly limit?: number
   /** If true, only keys are fetched, and each entry has an empty value. */
   readonly keysOnly?: boolean
-  /** The `cursor` returned with the previous page. The scan continues after that page. */
-  readonly cursor?: string | undefined
+  /** The `cursor` returned with the previous page. The scan continues after that page. `null` and `''` mean the first page. */
+  readonly cursor?: string | null | undefined
 }
 
 export interface Entry<Data extends Uint8Array = Uint8Array> {

@@ -114,24 +114,16 @@ function writeOutcome(writer: ByteWriter, outcome: PackedOutcome): void {
   writer.blob(found.value)
 }
 
-/**
- * Keys and values are views of the body, unless `keep` replaces them. It gets the position of their result too. The values in a
- * page of an index always are views.
- */
-export function readResults(
-  body: Uint8Array,
-  keep: (view: Uint8Array, position: number) => Uint8Array = (view) => view,
-): PackedResult[] {
+/** Keys and values are views of the body, unless `keep` replaces them. The values in a page of an index always are. */
+export function readResults(body: Uint8Array, keep: (view: Uint8Array) => Uint8Array = (view) => view): PackedResult[] {
   const reader = new ByteReader(body)
-  const results: PackedResult[] = []
-  const kept = (view: Uint8Array = reader.blob()): Uint8Array => keep(view, results.length)
 
   function readResult(): PackedResult {
     switch (reader.u8()) {
       case tags.absent:
         return undefined
       case tags.entry:
-        return { revision: reader.u64(), expiresAt: reader.u64(), value: kept() }
+        return { revision: reader.u64(), expiresAt: reader.u64(), value: keep(reader.blob()) }
       case tags.written:
         return reader.u64()
       case tags.deleted:
@@ -156,7 +148,7 @@ export function readResults(
       revision: reader.u64(),
       deleted: reader.u32(),
       failedCondition: reader.u32() - 1,
-      found: set & 8 ? { revision: reader.u64(), value: kept() } : set & 4 ? null : undefined,
+      found: set & 8 ? { revision: reader.u64(), value: keep(reader.blob()) } : set & 4 ? null : undefined,
     }
   }
 
@@ -164,13 +156,13 @@ export function readResults(
     const cursor = decodeText(reader.blob()) || undefined
     const entries: PackedPageEntry[] = []
     for (let count = reader.u32(); count > 0; count--) {
-      const key = kept()
+      const key = keep(reader.blob())
       const keyOffset = reader.u32()
       const type = reader.u8() && decodeText(reader.blob())
       const revision = reader.u64()
       const expiresAt = reader.u64()
       const value = reader.blob()
-      const entry: PackedPageEntry = { key, value: keyOffset ? value : kept(value), revision }
+      const entry: PackedPageEntry = { key, value: keyOffset ? value : keep(value), revision }
       if (expiresAt) entry.expiresAt = expiresAt
       if (type) entry.collection = type
       if (keyOffset) entry.keyOffset = keyOffset
@@ -179,6 +171,7 @@ export function readResults(
     return { entries, cursor }
   }
 
+  const results: PackedResult[] = []
   while (!reader.isAtEnd) results.push(readResult())
   return results
 }

@@ -48,7 +48,7 @@ export async function pageOfRange(
   if (scope.snapshot !== undefined || isFixed(cursor)) return reader.page(options)
   const first = isEnough && (await reader.page(options))
   if (first && (first.cursor === undefined || isEnough(first))) return first
-  return reader.page({ ...options, cursor: cursor === undefined ? 'fixed' : `${cursor}~fixed` })
+  return reader.page({ ...options, cursor: cursor ? `${cursor}~fixed` : 'fixed' })
 }
 
 /** The slot of a range whose bounds start with the same partition. */
@@ -61,6 +61,6 @@ export function slotOfRange({ gt, gte = gt, lte, lt = lte }: Partial<PackedScan<
 }
 
 /** Whether a cursor names the revisions of its range. */
-function isFixed(cursor: string | undefined): boolean {
+function isFixed(cursor: RangeOptions['cursor']): boolean {
   return String(cursor).includes('~')
 }
