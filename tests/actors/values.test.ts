@@ -77,6 +77,8 @@ test('until every node knows format 6, nothing is written in it', async (t) => {
   router.clusterVersion = clusterVersions.actorRecords - 1
   for (const [method, ...args] of [['note', new Date(0)], ['begin']] as [string][])
     await assert.rejects(actors.call('shipment', 'a', method, args), /until every node of the cluster is upgraded/)
+  for (const value of [new Date(0), undefined])
+    await assert.rejects(actors.runs.signal({ type: 'shipment', actor: 'a', id: 'x' }, 'go', value), /until every node/)
   await Promise.all([actors.call('shipment', 'parent', 'order'), world.pass(1000)])
   assert.deepEqual(Object(await actors.call('shipment', 'parent', 'read')).log, ['delivered', 'shipped'])
   const formats = () => Array.from(actors.store.owner.range(352, {}), (record) => copyValue(record)[0])

@@ -66,6 +66,9 @@ export async function callActor<Value>(
   request: ActorRequest & ActorName,
   options: CallOptions,
 ): Promise<Value> {
+  // A leader of an earlier release would store a value that it cannot read.
+  const text = request.kind === 'call' ? request.args : request.kind === 'run' && Object(request.action).value
+  if (text?.[0] === typesMarker) assertFormat6(router)
   return (await router.callSlot<Value>(slotOfActor(request.id), serviceName, request, options)).value
 }
 
@@ -79,7 +82,6 @@ export function sendCall(
   options: Pick<CallOptions, 'timeoutMs' | 'acknowledgement' | 'mayRepeat' | 'job'>,
 ): Promise<string> {
   const { idempotency } = request
-  if (request.kind === 'call' && request.args[0] === typesMarker) assertFormat6(router)
   const repeatedRequest = idempotency?.isAutomatic
     ? { ...request, idempotency: { ...idempotency, isAutomatic: false } }
     : request
