@@ -9,7 +9,7 @@ import { test } from 'node:test'
 import { day } from '@orbitkv/base'
 import { copyValue, putChange } from '@orbitkv/engine'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
-import { defineActor, openActors, runsOf } from 'orbitkv/actors'
+import { openActors, runsOf } from 'orbitkv/actors'
 import { root, temporaryFolder } from '../support/files.ts'
 import { eventually } from '../support/wait.ts'
 import { Golden, goldenTime } from './golden.ts'
@@ -197,15 +197,4 @@ test('the golden store of format 6 opens whole, with its successor, its stand-in
     log: ['shipped', 'delivered'],
     coupon: 'WELCOME',
   })
-})
-
-test('a state without a record of its properties gets none back', async (t) => {
-  const Renewed = defineActor({ ...Counter, state: () => ({ n: 0, coupon: 'WELCOME' }) })
-  const actors = await openActors(copyOfFixture(t), {
-    actors: [Renewed],
-    store: { clock: new SimulatedClock(goldenTime) },
-  })
-  t.after(() => actors.close())
-  for (const _ of [1, 2]) await actors.call('counter', 'a', 'add', [1])
-  assert.deepEqual((await actors.inspect('counter', 'a')).state, { n: 4 })
 })

@@ -36,6 +36,10 @@ export const actorErrors = defineErrors('actors', {
     retry: 'no',
     text: 'migration {to} of {actor} returned nothing; the stored state is unchanged; return the new state',
   },
+  missing_property: {
+    retry: 'no',
+    text: 'the state of {actor} was stored before 0.12.0 and lacks {properties}, which a deploy may have added or a call removed; it is unchanged; raise version to {to} and add the migration {migration}, where VALUE is the initial value, or undefined to leave the property out',
+  },
   mailbox_full: { retry: 'later', text: '{max} calls are waiting for {actor}; the call was not run' },
   busy: { retry: 'later', text: '{actor} stayed busy for {timeoutMs} ms, so the call was not run: {reason}' },
   out_of_order: { retry: 'later', text: 'an earlier call of this caller to {actor} has not run; the call was not run' },

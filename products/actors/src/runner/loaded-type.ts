@@ -19,6 +19,10 @@ export function isPlainObject(value: unknown): value is Record<string, unknown> 
   return Object.prototype.toString.call(value) === '[object Object]'
 }
 
+export function namesIn(state: unknown): string[] {
+  return isPlainObject(state) ? Object.keys(state).filter((name) => state[name] !== undefined) : []
+}
+
 export class LoadedType extends HostedType {
   readonly definition: ActorDefinition<unknown>
 
@@ -79,7 +83,21 @@ export class LoadedType extends HostedType {
     return state
   }
 
-  /** Gives a stored state the top-level properties that are new to it. Without a record of the removed ones, none counts as new. */
+  /**
+   * Takes a migrated state without a record of its removed properties, and throws `actors.missing_property` if it lacks
+   * one. Only a migration can tell whether that one is new, by giving it a value, or was removed, by making it undefined.
+   */
+  assertSettled(id: string, state: unknown): void {
+    if (!isPlainObject(state)) return
+    const names = namesIn(this.definition.state(id)).filter((name) => !Object.hasOwn(state, name))
+    if (names.length === 0) return
+    const keys = names.map((name) => (/^[a-z_$][\w$]*$/i.test(name) ? name : JSON.stringify(name)))
+    const to = this.version + 1
+    const migration = `${to}: (old) => ({ ${keys.map((key) => `${key}: VALUE, `).join('')}...old })`
+    throw actorErrors.missing_property({ actor: `${this.name}/${id}`, properties: keys.join(', '), to, migration })
+  }
+
+  /** Gives a stored state the top-level properties that are new to it. Without a record of the removed ones, see `assertSettled`. */
   complete(id: string, state: unknown, removed: readonly string[] | undefined): unknown {
     const initial = this.definition.state(id)
     if (removed === undefined || !isPlainObject(state) || !isPlainObject(initial)) return state
@@ -90,6 +108,7 @@ export class LoadedType extends HostedType {
   /** A state for code that only reads it. */
   read(id: string, stored: StoredState | undefined): unknown {
     const migrated = stored && this.migrate(id, stored.version, stored.text)
+    if (stored && !stored.removed) this.assertSettled(id, migrated)
     const state = stored ? this.complete(id, migrated, stored.removed) : this.definition.state(id)
     if (this.definition.schema === undefined) return state
     const text = this.encode(state, 'the state')

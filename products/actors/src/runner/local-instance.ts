@@ -1,7 +1,7 @@
 /** An active actor whose code runs in this process. */
 
 import type { ActorCode, Instance, InstanceStart, RunningTurn, TurnHost, TurnResult, TurnStart } from '../code.ts'
-import { isPlainObject, type LoadedType } from './loaded-type.ts'
+import { isPlainObject, type LoadedType, namesIn } from './loaded-type.ts'
 import { RunnerTurn } from './turn.ts'
 
 export class LocalInstance implements Instance {
@@ -46,8 +46,4 @@ export class LocalInstance implements Instance {
   }
 
   close(): void {}
-}
-
-function namesIn(state: unknown): string[] {
-  return isPlainObject(state) ? Object.keys(state).filter((name) => state[name] !== undefined) : []
 }

@@ -187,6 +187,8 @@ export class RunnerTurn implements KeySource {
       const first = run?.observations.at(0)
       this.state = decodeStored(this.load(first?.kind === 'state' ? first : stored).text)
       if (first === undefined && this.complete(this.state, stored)) this.state = decodeStored(this.#loadedText)
+      // A run must not fail halfway through its replay.
+      if (first !== undefined) this.#assertSettled(stored)
       if (run !== undefined) this.#journal = new Journal(this)
       const code = isHook ? type.hook(method) : type.method(method)
       const recorded = run?.observations.find(({ kind }) => kind === 'args')
@@ -529,13 +531,26 @@ export class RunnerTurn implements KeySource {
   complete(state: unknown, stored: StoredState | undefined): boolean {
     const { type, actor } = this.instance
     const removed = stored?.removed
-    const isLacking = removed !== undefined && this.instance.missingIn(state).some((name) => !removed.includes(name))
-    const whole = isLacking ? type.encode(type.complete(actor.id, state, removed), 'the state') : this.#loadedText
+    const isLacking = stored && this.instance.missingIn(state).some((name) => !removed?.includes(name))
+    if (isLacking) this.#assertSettled(stored)
+    const whole =
+      isLacking && removed ? type.encode(type.complete(actor.id, state, removed), 'the state') : this.#loadedText
     const text = type.definition.schema === undefined ? whole : orElse(() => this.instance.conform(whole), whole)
     if (text === this.#loadedText) return false
     this.#loadedText = text
     this.#storedVersion &&= 0
     return true
+  }
+
+  /** It migrates anew, since the loaded text has lost the properties that a migration has made undefined. */
+  #assertSettled(stored: StoredState | undefined): void {
+    if (stored === undefined || stored.removed !== undefined) return
+    const { type, actor } = this.instance
+    try {
+      type.assertSettled(actor.id, type.migrate(actor.id, stored.version, stored.text))
+    } catch (error) {
+      throw migrationFailureOf(error, actor, this.start.method)
+    }
   }
 
   #migrate({ version, text }: StoredState): string {

@@ -137,7 +137,7 @@ function valuesOf(environment: Environment, request: QueryRequest, rows: Rows): 
   const { type, view, args = '[]', time } = request
   const hosted = registry.get(type)
   if (view !== undefined) hosted.assertView(view)
-  else if (rows.every(({ version }) => version === hosted.version)) return rows.map(({ text }) => storedAsJson(text))
+  else if (rows.length === 0) return []
   // A view in another process reads its keys later. The snapshot pins this revision and all later ones.
   const snapshot = shard.store.snapshot(time === undefined ? {} : { at: new Date(time) })
   const records = new Records(owner, time === undefined ? owner.revision : snapshot.revision)

@@ -23,6 +23,7 @@ export const statuses: Statuses = {
     'newer_state',
     'no_migration',
     'bad_migration',
+    'missing_property',
     'cancelled',
     'still_hosted',
   ).concat(
