@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { assertOwnerStopped, SignOfLife } from '@orbitkv/backup'
 import { minute, Random, second, seedsFor } from '@orbitkv/base'
-import { FolderObjects } from '@orbitkv/objects'
+import { FolderObjects, objectsErrors } from '@orbitkv/objects'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { BackupTarget, TargetClaim } from './index.ts'
 
@@ -12,10 +12,18 @@ const owner = 'a'.repeat(32)
 const intervalMs = minute
 const lifetimeMs = 2 * intervalMs + 5 * second
 
-function world(random: Random) {
+/** Like a bucket with a retention policy, it replaces no object. */
+class WriteOnceObjects extends FolderObjects {
+  override async put(...[key, body, options]: Parameters<FolderObjects['put']>) {
+    if (!options?.ifAbsent && (await this.head(key))) throw objectsErrors.retained({ operation: 'put', key, where: this.where, reason: 'policy' })
+    return super.put(key, body, options)
+  }
+}
+
+function world(random: Random, Objects = FolderObjects) {
   const clock = new SimulatedClock()
   const parts = { disk: new SimulatedDisk(), clock, randomUint32: () => random.uint32() }
-  const target = () => new BackupTarget('/target', new FolderObjects('/target', parts), parts)
+  const target = () => new BackupTarget('/target', new Objects('/target', parts), parts)
   function machine(name: string) {
     const disk = new SimulatedDisk()
     disk.makeDirectory('/data')
@@ -97,4 +105,18 @@ test('a copy takes the target once the owner has stopped and an operator has ado
   assert.equal(await copy.backUp(), 'ok')
   clock.advance(lifetimeMs)
   await assertOwnerStopped(target().top, clock)
+})
+
+test('a sign that the bucket never lets go delays the backups only once', async () => {
+  const { clock, machine } = world(new Random(1), WriteOnceObjects)
+  const server = machine('server')
+  assert.equal(await server.backUp(), 'ok')
+  await server.end('power cut')
+  assert.equal(await server.backUp(), 'backup.in_use')
+  clock.advance(lifetimeMs)
+  for (const how of [undefined, undefined, 'stop', 'crash', 'power cut', undefined] as const) {
+    assert.equal(await server.backUp(), 'ok')
+    if (how !== undefined) await server.end(how)
+    clock.advance(intervalMs)
+  }
 })

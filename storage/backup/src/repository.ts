@@ -302,9 +302,9 @@ export class BackupRepository {
     await this.objects.put(key, encodeJson(value), { ifAbsent: true })
   }
 
-  /** Writes such an object, unless the bucket retains an earlier one or the credentials may not replace it. */
-  async replaceClear(key: string, value: object): Promise<void> {
-    await tryReplace(this.objects, key, encodeJson(value), { heedsLock: false })
+  /** Writes such an object. Resolves to false if the bucket retains an earlier one or the credentials may not replace it. */
+  replaceClear(key: string, value: object): Promise<boolean> {
+    return tryReplace(this.objects, key, encodeJson(value), { heedsLock: false })
   }
 
   async readClear(key: string): Promise<unknown> {

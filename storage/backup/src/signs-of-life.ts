@@ -73,7 +73,7 @@ export class SignOfLife {
     if (sign.place === place) return sign.lifetimeMs > 0 ? sign.time : 0
     if (disk.exists(this.#rivalPath)) this.#rival ??= readCheckedJson(disk, this.#rivalPath) as Rival | undefined
     if (this.#rival === undefined && sign.lifetimeMs === 0) return 0
-    const rival = this.#rival ?? (await this.#recordRival(sign))
+    const rival = this.#rival ?? (await this.#recordRival(sign, this.#clock.now()))
     if (rival.place !== sign.place || rival.time !== sign.time) throw backupErrors.copy({ where })
     // A server can watch the sign, so it need not trust the other's clock, or that the target has been reachable.
     const leftMs = sign.lifetimeMs - Math.abs(this.#clock.now() - (intervalMs === undefined ? sign.time : rival.seenAt))
@@ -84,9 +84,12 @@ export class SignOfLife {
   /** Call it after `check`, once the target is known to take this directory's backups. */
   async renew(owner: string): Promise<void> {
     const { disk, intervalMs = 0 } = this.#writer
+    const rival = this.#rival
     this.#rival = undefined
     if (disk.exists(this.#rivalPath)) await disk.discard(this.#rivalPath).catch(unlessBug)
-    await this.#write(owner, 2 * intervalMs + slackMs)
+    const isWritten = await this.#write(owner, 2 * intervalMs + slackMs)
+    // A write-once bucket keeps the sign that has been waited out, which must not count as new.
+    if (!isWritten && rival !== undefined) await this.#recordRival(rival, rival.seenAt)
   }
 
   /** Says that the server has stopped, unless the sign is another's. */
@@ -95,14 +98,14 @@ export class SignOfLife {
     if (sign?.place === this.#writer.place) await this.#write(sign.owner, 0)
   }
 
-  async #write(owner: string, lifetimeMs: number): Promise<void> {
+  async #write(owner: string, lifetimeMs: number): Promise<boolean> {
     const sign: Sign = { format: formatVersion, owner, place: this.#writer.place, time: this.#clock.now(), lifetimeMs }
-    await this.#top.replaceClear(this.#key, sign)
+    return this.#top.replaceClear(this.#key, sign)
   }
 
-  async #recordRival({ place, time }: Sign): Promise<Rival> {
+  async #recordRival({ place, time }: Sign | Rival, seenAt: number): Promise<Rival> {
     const { disk } = this.#writer
-    const rival = { place, time, seenAt: this.#clock.now() }
+    const rival = { place, time, seenAt }
     this.#rival = rival
     await writeCheckedJson(disk, stagedPathOf(this.#rivalPath), rival)
       .then(() => commitFile(disk, this.#rivalPath))
