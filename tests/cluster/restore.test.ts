@@ -5,7 +5,8 @@ import { rmSync } from 'node:fs'
 import { test } from 'node:test'
 import { tiersOf } from 'orbitkv'
 import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
-import { orbit, preferThisProcess } from '../support/orbit.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { orbit, orbitOk, preferThisProcess } from '../support/orbit.ts'
 import { coldEnv, directories, fill, keyOf, openTiered, valueOf } from '../tiering/stores.ts'
 import { missingEtcd, TestCluster } from './harness.ts'
 import { restoreDrill } from './restore-drill.ts'
@@ -44,4 +45,35 @@ test('a restore fills a new cold bucket, from which the cluster serves', {
   await node.start()
   await cluster.untilHealthy()
   assert.equal(await (await fetch(`${node.url}/v1/kv/${keyOf(1)}`)).text(), valueOf(1))
+})
+
+test('a crash delays no backup, and a forced restore replaces a crashed cluster at once', {
+  skip: missingEtcd,
+}, async (t) => {
+  preferThisProcess()
+  const backups = temporaryFolder(t).path
+  const newNode = async () => {
+    const env = { ORBIT_CLUSTER_SHARDS: '2', ORBIT_CLUSTER_REPLICAS: '1', ORBIT_BACKUP_TARGET: backups }
+    const cluster = new TestCluster(t, { size: 1, env })
+    await cluster.startCoordinator()
+    const node = await cluster.addNode()
+    async function serveAndBackUp(key: string): Promise<void> {
+      await node.start()
+      await cluster.untilHealthy()
+      assert.ok((await fetch(`${node.url}/v1/kv/${key}`, { method: 'PUT', body: 'v' })).ok)
+      await orbitOk(['backup', '--url', `redis://127.0.0.1:${node.ports.redis}`])
+    }
+    return { node, serveAndBackUp }
+  }
+  const old = await newNode()
+  for (const key of ['first', 'second']) {
+    await old.serveAndBackUp(key)
+    await old.node.kill('SIGKILL')
+  }
+  const { node, serveAndBackUp } = await newNode()
+  const restore = ['restore', '--cluster', '--cluster-size=1', '--node-id=n1', '--data', node.data, '--take-over']
+  assert.match((await orbit(restore, { env: node.env })).stderr, /backup\.owner_alive/)
+  await orbitOk([...restore, '--force'], { env: node.env })
+  await serveAndBackUp('third')
+  assert.equal(await (await fetch(`${node.url}/v1/kv/second`)).text(), 'v')
 })

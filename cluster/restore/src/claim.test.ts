@@ -15,7 +15,8 @@ const lifetimeMs = 2 * intervalMs + 5 * second
 /** Like a bucket with a retention policy, it replaces no object. */
 class WriteOnceObjects extends FolderObjects {
   override async put(...[key, body, options]: Parameters<FolderObjects['put']>) {
-    if (!options?.ifAbsent && (await this.head(key))) throw objectsErrors.retained({ operation: 'put', key, where: this.where, reason: 'policy' })
+    if (!options?.ifAbsent && (await this.head(key)))
+      throw objectsErrors.retained({ operation: 'put', key, where: this.where, reason: 'policy' })
     return super.put(key, body, options)
   }
 }
