@@ -1,4 +1,4 @@
-/** Typed keyspaces. The client applies codecs and schemas as the embedded store does; the server sees only bytes. */
+/** Typed keyspaces. The client applies codecs and schemas as the embedded store does. */
 
 import type { OrbitBatch, OrbitSnapshot, OrbitTransaction, Sealed } from '@orbitkv/store/database'
 import type { RunningReads } from '@orbitkv/store/typed-queries'
