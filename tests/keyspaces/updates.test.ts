@@ -83,6 +83,15 @@ const merges: Record<string, [schema: unknown, stored: object, patch: object, ch
     { n: 2 },
     refused,
   ],
+  'items that are converted in place': [
+    z.object({ n: z.number(), all: z.array(z.object({ cents: z.number() })) }).transform((one) => {
+      for (const item of one.all) item.cents *= 100
+      return one
+    }),
+    { n: 1, all: [{ cents: 100 }] },
+    { n: 2 },
+    { n: 2 },
+  ],
   'a misspelling in another library': [other(z.object({ n: z.number() })), { n: 1 }, { m: 2 }, refused],
   'items in another library': [
     other(z.object({ texts })),
@@ -101,6 +110,72 @@ test('a merge checks and transforms what it has changed', async (t) => {
       await (changes === refused ? assert.rejects(merging, { code: /invalid_value|transformed_twice/ }) : merging)
       assert.deepEqual(await db.keyspace(name).get('a'), { ...stored, ...Object(changes) })
     })
+  }
+})
+
+const numbered = z.object({ n: z.number() })
+
+/** The schema of a field, its first value, and the one that a merge or a put gives it. */
+const rewrites: Record<string, [schema: unknown, first: unknown, second: unknown]> = {
+  'the key 0': [z.record(z.number(), z.number()), { 1: 1 }, { 0: 0, 1: 1 }],
+  'a sort in place': [z.array(z.number()).transform((all) => all.sort()), [2, 3], [2, 3, 1]],
+  "Valibot's sort": [v.pipe(v.array(v.number()), v.sortItems()), [2, 3], [2, 3, 1]],
+  'a sort of unlike items': [
+    z.array(numbered.extend({ m: z.number().optional() })).transform((all) => all.sort((a, b) => a.n - b.n)),
+    [{ n: 2, m: 2 }],
+    [{ n: 2, m: 2 }, { n: 1 }],
+  ],
+  'a field that is computed in place': [
+    numbered.transform((one) => Object.assign(one, { twice: 2 * one.n })),
+    { n: 1 },
+    { n: 2, twice: 2 },
+  ],
+  'a field that is no longer computed': [
+    numbered.transform((one) => (one.n > 1 ? { ...one, isMany: true } : one)),
+    { n: 2 },
+    { n: 1, isMany: true },
+  ],
+  'a part that both sides of an intersection declare': [
+    z.object({ at: numbered }).and(z.object({ at: z.object({ m: z.number() }) })),
+    { at: { n: 1, m: 1 } },
+    { at: { n: 2, m: 1 } },
+  ],
+}
+
+test('a merge, and a put with an unknown field, store what the library makes of a valid change', async (t) => {
+  const { db } = await openDatabases(t, 'Embedded')
+  for (const [name, [field, first, second]] of Object.entries(rewrites)) {
+    await t.test(name, async () => {
+      const schema = field instanceof z.ZodType ? z.object({ field }) : v.object({ field: field as v.AnySchema })
+      const records = db.keyspace<object>(name, { schema: schema as never })
+      const { value } = Object(schema['~standard'].validate({ field: second }))
+      await records.put('merged', { field: first })
+      await records.merge('merged', () => ({ field: second }))
+      assert.deepEqual(await records.get('merged'), value)
+      await records.put('put', { field: first })
+      await records.put('put', { field: second, unknown: 1 })
+      assert.deepEqual(await records.get('put'), value)
+    })
+  }
+})
+
+test('a put that passes on a field still takes the fallback of a faulty part', async (t) => {
+  const { db } = await openDatabases(t, 'Embedded')
+  await db.keyspace('posts').put('a', { tags: ['old'], later: 1 })
+  const posts = db.keyspace('posts', { schema: z.object({ tags: z.array(z.string()).catch([]) }) })
+  await posts.put('a', { tags: [7], later: 1 } as never)
+  assert.deepEqual(await posts.get('a'), { tags: [], later: 1 })
+})
+
+test('a merge keeps a computed time, whenever the clock ticks', async (t) => {
+  const { db } = await openDatabases(t, 'Embedded')
+  let untilTick = 0
+  const schema = numbered.transform((one) => ({ ...one, createdAt: untilTick-- > 0 ? 2 : 3 }))
+  const records = db.keyspace('records', { schema })
+  for (let n = 1; n < 6; n++) {
+    await db.keyspace('records').put('a', { n: 0, createdAt: 1 })
+    untilTick = n
+    assert.deepEqual(await records.merge('a', (one) => ({ ...one!, n })), { n, createdAt: 1 })
   }
 })
 

@@ -17,13 +17,13 @@ import { invalidValue, pathOf, resultOf, shown } from './schema.ts'
 
 type Path = readonly unknown[]
 
-/** What a conversion makes of a part: for the new record, for the old one twice, and for its own output. */
-type Outputs = [output: unknown, old: unknown, repeated: unknown, again: unknown]
+/** What a conversion makes of a part: for the old record, the new one, the old one again, and its own output. */
+type Outputs = [old: unknown, output: unknown, repeated: unknown, again: unknown]
 
 /** The containers, checks and conversions that a value passes, in their order. */
 function stepsOf(schema: Schema, value: unknown): Form[] {
   const form = formOf(schema)
-  const { type, options, steps } = form
+  const { type, options, steps, kind } = form
   let first = type || steps.length === 0 ? [form] : []
   if (options) {
     const fitting = optionsFor(options, value)
@@ -33,7 +33,11 @@ function stepsOf(schema: Schema, value: unknown): Form[] {
       value,
     )
   }
-  return [...first, ...steps.flatMap((step) => stepsOf(step, value))]
+  const all = [...first, ...steps.flatMap((step) => stepsOf(step, value))]
+  // Each side of an intersection would take the other's fields of a shared part for unknown ones, so the library parses it whole.
+  const isShared = ([name, part]: [unknown, unknown]): unknown =>
+    containerOf(part) && all.filter((one) => schemaAt(one, name))[1]
+  return /intersect/i.test(kind) && [...partsOf(value)].some(isShared) ? [form] : all
 }
 
 function schemaAt({ fields, rest }: Form, name: unknown): Schema | undefined {
@@ -57,7 +61,13 @@ export function updated(
 
   function update(schema: Schema, before: unknown, after: unknown, path: Path): unknown {
     const type = containerOf(after)
-    if (type && type === containerOf(before)) return updateParts(schema, before, after, path, type)
+    const count = issues.length
+    if (type && type === containerOf(before)) {
+      const output = updateParts(schema, before, after, path, type)
+      // The value of a put is valid as a whole, so a schema around the faulty part has a fallback.
+      if (!isPut || issues.length === count) return output
+      issues.length = count
+    }
     const result = resultOf(schema, keyspace, after)
     if (result.issues) return report(path, result.issues)
     const output = deepCopy(result.value)
@@ -99,7 +109,7 @@ export function updated(
           const from = origins ? origins[name as number] : name
           // Another option of a union has other rules for the same name.
           const isOld = old.has(from) && !(isVariant && !earlier.some((one) => schemaAt(one, name) === inner))
-          if (step.key && !old.has(name) && !outputOf(step.key, Number(name)))
+          if (step.key && !old.has(name) && outputOf(step.key, Number(name)) === undefined)
             name = update(step.key, undefined, name, [...path, name])
           if (inner && !(isOld && isUntouched(old.get(from), part)))
             part = update(inner, isOld ? old.get(from) : undefined, part, [...path, name])
@@ -129,29 +139,32 @@ export function updated(
         continue
       }
 
+      // A conversion may change its argument in place.
+      const { isCheck } = step.schema
       const input = inputOf(parts)
-      const result =
-        step.schema.isCheck || !known ? resultOf(step.schema, keyspace, input) : attempt(step.schema, input)
+      const copy = isCheck ? inputOf(parts) : deepCopy(input)
+      const result = isCheck || !known ? resultOf(step.schema, keyspace, copy) : attempt(step.schema, copy)
       if (result.issues) {
         // A rule that has been tightened does not concern a field that was breaking it already.
-        const faults = step.schema.isCheck && !isPut ? attempt(step.schema, inputOf(old)).issues : undefined
+        const faults = isCheck && !isPut ? attempt(step.schema, inputOf(old)).issues : undefined
         const isOld = (issue: SchemaIssue, [name] = pathOf(issue)): unknown =>
           name !== undefined && isSame(old.get(name), parts.get(name)) && faults?.some((one) => pathOf(one)[0] === name)
         report(
           path,
           result.issues.filter((one) => !isOld(one)),
         )
-      } else if (!isSame(input, result.value)) {
+      } else if ((known && !isCheck) || !isSame(input, result.value)) {
         const { value } = result
         const again = type === 'Object' ? { ...Object(input), ...Object(value) } : value
-        const outputs = [value, ...[inputOf(old), inputOf(old), again].map((one) => outputOf(step.schema, one))]
+        // The old record runs before and after the new one, so that a tick of the clock shows as a difference between those two.
+        const outputs = [inputOf(old), input, inputOf(old), again].map((one) => outputOf(step.schema, deepCopy(one)))
         const next = converted(before, fromParts(type, parts), outputs as Outputs, path, known && isInput)
         if (containerOf(next) !== type) return next
         parts = partsOf(next)
         latest = partsOf(value)
         known &&= new Set(latest.keys())
         // A later conversion may need a field that is not stored.
-        for (const [name, part] of partsOf(outputs[1])) if (known && !old.has(name)) old.set(name, part)
+        for (const [name, part] of partsOf(outputs[0])) if (known && !old.has(name)) old.set(name, part)
       }
     }
 
@@ -180,7 +193,7 @@ export function updated(
     path: Path,
     isInput?: (name: unknown) => boolean,
   ): unknown {
-    const [output, previous, repeated, again] = outputs
+    const [previous, output, repeated, again] = outputs
     const type = containerOf(output)
     if (!type || type !== containerOf(after) || type !== containerOf(before)) {
       if (isPut || before === undefined) return deepCopy(output)
@@ -188,12 +201,12 @@ export function updated(
       if (!isSame(output, after)) assertOnce(output, again, path)
       return deepCopy(output)
     }
-    const [old, given, parts, ...others] = [before, after, ...outputs].map((one) => partsOf(one))
+    const [old, given, earlier, parts, ...others] = [before, after, ...outputs].map((one) => partsOf(one))
     const origins = /Array|Set/.test(type) && originsOf(old, given)
-    const items = new Set(origins ? given.values() : [])
+    const isMoved = (from: unknown, at: number): boolean => isSame(given.get(from), parts.get(at))
+    // The conversion has sorted or filtered the items.
+    if (origins && (parts.size !== given.size || originsOf(given, parts).every(isMoved))) return output
     for (const [name, part] of parts) {
-      // The conversion has sorted or filtered the items.
-      if (origins && (parts.size !== given.size || (containerOf(part) && items.has(part)))) continue
       const from = origins ? origins[name as number] : name
       const at = [...path, name]
       const passed = given.has(name) ? given.get(name) : undefined
@@ -203,11 +216,12 @@ export function updated(
       else
         parts.set(
           name,
-          converted(old.get(from), passed, [part, others[0].get(from), others[1].get(from), others[2].get(name)], at),
+          converted(old.get(from), passed, [earlier.get(from), part, others[0].get(from), others[1].get(name)], at),
         )
     }
+    // A field that the conversion computes only for the old record goes.
     for (const [name, part] of origins ? [] : given)
-      if (!parts.has(name) && !isInput?.(name)) keepUnknown(parts, old, name, part, path)
+      if (!parts.has(name) && !earlier.has(name) && !isInput?.(name)) keepUnknown(parts, old, name, part, path)
     return fromParts(type, parts)
   }
 
