@@ -62,6 +62,7 @@ function viewOf(objects: ObjectStore, prefix: string, signal: AbortSignal | unde
     ({ ...options, signal: options?.signal ?? signal }) as Options
   return {
     where: prefix === '' ? objects.where : `${prefix} of ${objects.where}`,
+    isFolder: objects.isFolder,
     put: (key, body, options) => objects.put(prefix + key, body, until(options)),
     get: (key, options) => objects.get(prefix + key, until(options)),
     getRange: (key, start, end, options) => objects.getRange(prefix + key, start, end, until(options)),

@@ -3,7 +3,6 @@
  * asked less often about a shard that takes no writes. The first write ends that.
  */
 
-import { FolderObjects, ThreadedFolder } from '@orbitkv/objects'
 import type { BackupRepository } from './repository.ts'
 
 /** A shard is idle once it has taken no write for this many intervals. */
@@ -20,7 +19,7 @@ export class CheckPace {
   /** `intervals` is the distance between two checks of a shard that is not idle. */
   constructor({ objects }: BackupRepository, intervals: number) {
     this.#intervals = intervals
-    this.#isBilled = !(objects instanceof FolderObjects || objects instanceof ThreadedFolder)
+    this.#isBilled = !objects.isFolder
   }
 
   /** Call it once in each interval, with the shard's revision. A check stays due until it has passed. */

@@ -59,6 +59,7 @@ interface Opened {
 
 export class FolderObjects implements ObjectStore {
   readonly where: string
+  readonly isFolder = true
   readonly #options: FolderOptions
   readonly #path: string
   /** Folders that are known to exist durably, each with its device if it may be created again. */

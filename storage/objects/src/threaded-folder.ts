@@ -24,6 +24,7 @@ let spareTimer: Timer | undefined
 
 export class ThreadedFolder implements ObjectStore {
   readonly where: string
+  readonly isFolder = true
   readonly #place: Place
 
   private constructor(place: Place, name: string) {

@@ -47,6 +47,8 @@ export interface ObjectInfo {
 export interface ObjectStore {
   /** Describes the location, for error messages. */
   readonly where: string
+  /** Set for a directory, where a request costs nothing. */
+  readonly isFolder?: boolean | undefined
   /** Writes an object of at most `objectBytesMax`. The bytes must not change until the promise resolves. */
   put(key: string, body: Uint8Array, options?: PutOptions): Promise<void>
   /** Reads a whole object. Fails with `objects.not_found` if it does not exist. */
