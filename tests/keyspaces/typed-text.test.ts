@@ -190,6 +190,33 @@ test('into an empty keyspace, every column that is not plainly text is asked abo
   assert.deepEqual(await values('footer'), [{ id: 'a' }])
 })
 
+test('dates in the quotes of JSON stop an import until they have a type, which fits all records', async (t) => {
+  const { load, values } = await prepare(t, (db) => db.keyspace('texts').put('z', { at: 'soon' }))
+  const first = '{"id":"a","at":"2026-03-05T10:15:00Z","due":null,"name":"Ada"}\n'
+  const text = `${first}{"id":"b","at":"","due":"2026-03-05 10:15","name":"2026-03-05"}\n`
+  const into = '--key id --keyspace new'
+  assert.match(await load(text, into), /:1:1: .*pass --types at:date,due:date,.*for "due", name the zone/)
+  assert.equal(await load(text, `${into} --types at:date,due:date --time-zone UTC`), '')
+  assert.deepEqual(await values('new'), [
+    { id: 'a', at: march, due: null, name: 'Ada' },
+    { id: 'b', at: null, due: march, name: '2026-03-05' },
+  ])
+  for (const flags of ['', '--keyspace texts', '--keyspace a --types at:string', '--keyspace b --value-codec json'])
+    assert.equal(await load(first, `--key id ${flags}`), '')
+  assert.deepEqual(await values('a'), [JSON.parse(first)])
+  const many = Array.from({ length: 60_000 }, (_, at) => `{"id":"k${at}","at":"2026-03-05"}\n`).join('')
+  assert.match(await load(`${many}{"id":"z","at":"soon"}\n`, '--key id --keyspace c'), /pass --types at:string,/)
+})
+
+test('a JSON number among indexed texts is refused, and the advised type keeps its digits', async (t) => {
+  const byZip = { indexes: { byZip: { fields: ['zip'] } } }
+  const { load, values } = await prepare(t, (db) => db.keyspace('a', byZip).put('a', { zip: '10115' }))
+  const text = '{"id":"b","zip":12345678901234567891}\n'
+  assert.match(await load(text, '--key id --keyspace a'), /add zip:string to the flag --types/)
+  assert.equal(await load(text, '--key id --keyspace a --types zip:string'), '')
+  assert.deepEqual(await values('a'), [{ zip: '10115' }, { id: 'b', zip: '12345678901234567891' }])
+})
+
 test('the advice holds for cells beyond those that are checked before the first write', async (t) => {
   const { load } = await prepare(t)
   const rows = Array.from({ length: 30_000 }, (_, at) => `k${at},,${at}\n`).join('')

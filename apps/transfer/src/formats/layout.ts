@@ -19,6 +19,7 @@ import {
   type Refusal,
   wantedColumns,
 } from './mapping.ts'
+import { MemberSurvey } from './member-survey.ts'
 import { type JsonRecord, jsonValuesMax, NdjsonParser } from './ndjson.ts'
 import { isBlankRow, openTable, otherHeader, type TableFlags, tableMark } from './table.ts'
 import { sizeFault } from './values.ts'
@@ -83,9 +84,14 @@ function openJson(
     : new NdjsonParser(valuesMax)
   const names = new Set<string>()
   const map = jsonMapping(isMap ? { key: 'key', value: 'value', hasExactKeys: true } : mapping, context, names)
+  // Only `structured` tells a Date from its text.
+  const hasRecords = hasKey && !isMap && mapping.value === undefined
+  const keepsDates = hasRecords && context.destinations.chosen('records')?.codecs.value?.name === 'structured'
+  let survey = keepsDates ? new MemberSurvey(mapping, context.destinations.shape) : undefined
   let again: Parsed<JsonRecord> | undefined
   function next(number: number): Parsed<Mapped> | undefined {
     const parsed = again ?? parser.next(window)
+    if (parsed && !isProblem(parsed)) survey?.observe(parsed.record.fields, parsed.line)
     const step = parsed && (isProblem(parsed) ? parsed : mapped(parsed, map(parsed.record, number), 1))
     again = step && !isProblem(step) && 'hasRecord' in step.record && step.record.hasRecord ? parsed : undefined
     if (step === undefined || !isProblem(step) || step.isFatal || number > 1) return step
@@ -102,9 +108,12 @@ function openJson(
   function doubt(): Problem | undefined {
     const refusal = isChecked ? undefined : missingMember(mapping, context.destinations.shape, [...names])
     isChecked = refusal === undefined
-    return refusal && fatal(1, refusal.problem, refusal.advice)
+    const problem = refusal ? fatal(1, refusal.problem, refusal.advice) : survey?.problem()
+    if (refusal || !problem) survey = undefined
+    return problem
   }
-  return { next, doubt, notes: () => [], nestedArray }
+  const surveyRest = async (): Promise<void> => survey && readRest(window, next)
+  return { next, doubt, surveyRest, notes: () => [], nestedArray }
 }
 
 async function openCsv(window: Window, flags: LayoutFlags, context: MappingContext): Promise<Layout | Problem> {
@@ -178,12 +187,16 @@ async function openCsv(window: Window, flags: LayoutFlags, context: MappingConte
     repeatedHeaders > 0
       ? [`skipped ${counted(repeatedHeaders, 'line')} with the ${columns ? 'names' : 'header'} again`]
       : []
-  async function surveyRest(): Promise<void> {
+  function surveyRest(): Promise<void> {
     isSurveying = true
-    for (let step = next(0); step === undefined ? !window.final : !(step as Problem).isFatal; step = next(0))
-      if (step === undefined) await window.more()
+    return readRest(window, next)
   }
   return { next, doubt: () => survey?.problem(), surveyRest, notes: () => [...table.notes, ...repeated()] }
+}
+
+async function readRest(window: Window, next: Layout['next']): Promise<void> {
+  for (let step = next(0); step === undefined ? !window.final : !(step as Problem).isFatal; step = next(0))
+    if (step === undefined) await window.more()
 }
 
 async function planOf(

@@ -10,7 +10,7 @@ import { type Destination, fit, holdsJson, holdsText } from '../keyspaces/destin
 import { fieldFinder, indexMisfit, rootOf, type Shape } from '../keyspaces/shape.ts'
 import { serverValueBytesMax } from '../limits.ts'
 import { conform, typeOfValue } from '../typed/text.ts'
-import { type CellForms, type Column, cellJson, cellValue, columnOf, Misfit } from './column-types.ts'
+import { type CellForms, type Column, cellJson, cellValue, columnOf, Misfit, shellWord } from './column-types.ts'
 import type { Cells } from './csv.ts'
 import { bytesFromJson } from './encoding.ts'
 import { memberText } from './json-text.ts'
@@ -165,10 +165,11 @@ export function cellWriter(
 
 /**
  * Gives a member of a JSON object its column's type. JSON has types of its own, so only what it cannot say is read anew: a
- * text where the column has none, and an integer where it has bigints.
+ * text where the column has none, and an integer where it has bigints. A number becomes its digits only if a flag says so.
  */
 function memberValue(record: JsonRecord, name: string, value: unknown, column: Column, forms: CellForms): unknown {
-  const { type } = column
+  const { type, origin, keepsEmpty } = column
+  if (typeof value === 'number' && origin === 'given' && keepsEmpty) return memberText(record.text, name)
   if (type === 'string' || type === 'json' || value === null) return value
   if (typeof value === 'string') return cellValue(forms.nulls?.includes(value) ? null : value, column, forms)
   if (type === 'bigint' && typeof value === 'number') return cellValue(memberText(record.text, name), column, forms)
@@ -187,6 +188,7 @@ export function objectWriter(
   if (shape.fields.length === 0 && forms.types === undefined) return ({ text }) => fromJson(text, destination)
   const find = fieldFinder(shape)
   const [givenNames, givenTypes] = [[...(forms.types?.keys() ?? [])], [...(forms.types?.values() ?? [])]]
+  const indexedTexts = new Set(shape.paths.filter(([, types]) => `${types}` === 'string').map(([path]) => path))
   const columns = new Map<string, Column>()
   function columnFor(name: string): Column {
     const field = find(name)
@@ -210,6 +212,7 @@ export function objectWriter(
       const column = columns.get(name) ?? columnFor(name)
       const value = memberValue(record, name, fields[name], column, forms)
       if (value instanceof Misfit) return misfitFault(value, column, 0)
+      if (typeof value === 'number' && indexedTexts.has(column.name)) return numberAmongTexts(column.name)
       const isLeftOut = value === null && column.omitsNull
       if (value === fields[name] && column.name === name && !isLeftOut) continue
       changes ??= new Map()
@@ -222,6 +225,15 @@ export function objectWriter(
       return encoded(fields, shape, destination, fields === record.fields ? record.text : undefined)
     const members = Object.entries(fields).map((member) => (changes.has(member[0]) ? changes.get(member[0]) : member))
     return encoded(Object.fromEntries(members.filter((member) => member !== undefined)), shape, destination)
+  }
+}
+
+function numberAmongTexts(name: string): Unmapped {
+  return {
+    fault: `the indexed field ${JSON.stringify(name)} has the type number, and string in the keyspace`,
+    field: 0,
+    remedy: `add ${shellWord(`${name}:string`)} to the flag --types to store its digits as a text`,
+    isClash: true,
   }
 }
 
