@@ -7,7 +7,7 @@ import { type TestContext, test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { openShards, serve } from '@orbitkv/http/suite'
 import { runInProcess } from '@orbitkv/node/in-process'
-import { type OrbitDatabase, openDatabase, structured, tuple, u32, utf8 } from 'orbitkv'
+import { json, type OrbitDatabase, openDatabase, structured, tuple, u32, utf8 } from 'orbitkv'
 import { root, temporaryFolder } from '../support/files.ts'
 import { mapAll } from '../support/iterables.ts'
 
@@ -206,6 +206,16 @@ test('dates in the quotes of JSON stop an import until they have a type, which f
   assert.deepEqual(await values('a'), [JSON.parse(first)])
   const many = Array.from({ length: 60_000 }, (_, at) => `{"id":"k${at}","at":"2026-03-05"}\n`).join('')
   assert.match(await load(`${many}{"id":"z","at":"soon"}\n`, '--key id --keyspace c'), /pass --types at:string,/)
+})
+
+test('a new keyspace that gets Dates records its value codec, so a write under json does not hide them', async (t) => {
+  const { load, run, using } = await prepare(t)
+  assert.equal(await load('id,at\na,2026-03-05T10:15Z\n', '--key id --keyspace cells --types at:date'), '')
+  assert.equal(await load('{"id":"a","at":{"$date":"2026-03-05T10:15:00Z"}}\n', '--key id --keyspace tags'), '')
+  for (const name of ['cells', 'tags']) {
+    await using((db) => db.keyspace(name, { value: json }).put('b', {}))
+    assert.match((await run(`get a --keyspace ${name}`)).stdout, /"\$date": ?"2026-03-05T10:15:00.000Z"/)
+  }
 })
 
 test('a JSON number among indexed texts is refused, and the advised type keeps its digits', async (t) => {

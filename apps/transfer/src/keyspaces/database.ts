@@ -7,6 +7,9 @@ import { isOwnKey, type SiftedReport, type Target, type WriteReport } from '../t
 import type { IndexDefinition, KeyspaceDefinition } from './definition.ts'
 import { writeSifted } from './refusals.ts'
 
+/** Spec: docs/formats/keyspaces-v2.md */
+const structuredMarker = '!'.charCodeAt(0)
+
 export interface Keyspaces {
   /** All in the order of their names, or only the one with this name. */
   list(name?: string): Promise<KeyspaceDefinition[]>
@@ -28,6 +31,11 @@ function isMaintained({ fields, isUnbuilt }: IndexDefinition): boolean {
   return fields !== undefined && !isUnbuilt
 }
 
+/** Whether the entry is a record that only `structured` can read, such as one with a Date. Any other begins with `{`. */
+function needsStructured({ destination, value }: Entry): boolean {
+  return destination?.hasOpenValues === true && value[0] === structuredMarker
+}
+
 /** A keyspace is created by its first record, or by `finish`. Progress is stored only behind the records of all earlier writes. */
 export class DatabaseWriter implements ImportTarget {
   readonly valueBytesMax: number | undefined
@@ -35,12 +43,13 @@ export class DatabaseWriter implements ImportTarget {
   readonly #database: Database
   readonly #targets = new Map<string, Promise<Target>>()
   #lastWrite: Promise<unknown> = Promise.resolve()
+  #hasRecordedCodec = false
 
   constructor(database: Database) {
     this.#database = database
     this.valueBytesMax = database.plain.valueBytesMax
     if (database.plain.writeIfFits !== undefined)
-      this.writeIfFits = async (entry) => (await this.#targetOf(entry.destination?.definition)).writeIfFits!(entry)
+      this.writeIfFits = async (entry) => (await this.#targetFor([entry])).writeIfFits!(entry)
   }
 
   write(entries: readonly Entry[]): Promise<WriteReport> {
@@ -55,8 +64,8 @@ export class DatabaseWriter implements ImportTarget {
   async #writeEach(entries: readonly Entry[], isProgress: (entry: Entry) => boolean): Promise<WriteReport> {
     const records = entries.filter((entry) => !isProgress(entry))
     const writes = Array.from(
-      Map.groupBy(records, ({ destination }) => destination?.definition),
-      async ([keyspace, group]) => (await this.#targetOf(keyspace)).write(group),
+      Map.groupBy(records, ({ destination }) => destination?.definition).values(),
+      async (group) => (await this.#targetFor(group)).write(group),
     )
     const [reports] = await Promise.all([Promise.all(writes), this.#lastWrite])
     if (records.length < entries.length) await this.#database.plain.write(entries.filter(isProgress))
@@ -66,7 +75,7 @@ export class DatabaseWriter implements ImportTarget {
   async writeIndexed(entries: readonly Entry[], goesOn: boolean): Promise<SiftedReport> {
     const reports: SiftedReport[] = []
     for (const [keyspace, group] of Map.groupBy(entries, ({ destination }) => destination!.definition))
-      reports.push(await writeSifted(await this.#targetOf(keyspace), keyspace, group, goesOn))
+      reports.push(await writeSifted(await this.#targetFor(group), keyspace, group, goesOn))
     return {
       replaced: total(reports, 'replaced'),
       refused: new Map(reports.flatMap(({ refused = [] }) => [...refused])),
@@ -87,9 +96,15 @@ export class DatabaseWriter implements ImportTarget {
     for (const keyspace of keyspaces) await (await this.#database.keyspaces()).declare(keyspace, keyspace.indexes)
   }
 
-  #targetOf(keyspace: KeyspaceDefinition | undefined): Promise<Target> {
+  /** The target of entries that all go to one place. */
+  #targetFor(entries: readonly Entry[]): Promise<Target> {
+    const keyspace = entries[0].destination?.definition
     if (keyspace === undefined) return Promise.resolve(this.#database.plain)
-    const target = this.#targets.get(keyspace.name) ?? this.#prepare(keyspace)
+    let target = this.#targets.get(keyspace.name) ?? this.#prepare(keyspace)
+    if (!this.#hasRecordedCodec && entries.some(needsStructured)) {
+      this.#hasRecordedCodec = true
+      target = target.then(() => this.#prepare({ ...keyspace, valueCodec: 'structured' }))
+    }
     this.#targets.set(keyspace.name, target)
     return target
   }

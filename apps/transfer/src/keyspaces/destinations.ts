@@ -17,6 +17,8 @@ export interface Destination {
   readonly number: number
   /** Set if the import would create it with a key codec that nobody has named. */
   readonly hasDefaultKeys?: boolean
+  /** Set if the import would create it for whole records, without recording a value codec. */
+  readonly hasOpenValues?: boolean
 }
 
 export interface KeyspaceFlags {
@@ -117,7 +119,8 @@ export class Destinations {
     if (form === 'records' && !holdsJson(codecs.value) && !holdsText(codecs.value))
       throw refuse(`its value codec ${valueCodec} cannot hold a whole record`, 'name one column with --value')
     const hasDefaultKeys = form !== 'encoded' && !stored && this.#flags.keyCodec === undefined
-    this.#byName.set('', { definition, codecs, number: 1, hasDefaultKeys })
+    const hasOpenValues = form === 'records' && !stored && valueCodec === undefined
+    this.#byName.set('', { definition, codecs, number: 1, hasDefaultKeys, hasOpenValues })
     return this.#byName.get('')
   }
 
