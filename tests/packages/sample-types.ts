@@ -6,7 +6,7 @@ import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { root } from '../support/files.ts'
 
-const presentGuides = 'client durability expiry keyspaces opening records store tenants transactions watch'.split(' ')
+const guides = 'client durability expiry keyspaces opening records store tenants transactions watch'.split(' ')
 const importPattern = /^ *import (?:type )?\{([^}]*)\} from '(.*)'$|^import \* .*$/gm
 
 /** Joins the samples of a guide. Each is nested in the one before it, so that it can use or replace its names. */
@@ -25,13 +25,8 @@ function programOf(page: string): string {
   return [...imports.values(), ...bodies, '}'.repeat(bodies.length)].join('\n')
 }
 
-/** `installed` is the package's directory, and `folder` is an empty one. `read` returns a page of a manual that has these `guides`. */
-export function checkSampleTypes(
-  installed: string,
-  folder: string,
-  read: (path: string) => string,
-  guides: readonly string[] = presentGuides,
-): void {
+/** `installed` is the package's directory, and `folder` is an empty one. `read` returns a page of a manual. */
+export function checkSampleTypes(installed: string, folder: string, read: (path: string) => string): void {
   const write = (name: string, text: string): void => writeFileSync(join(folder, name), text)
   function tsc(...args: string[]): void {
     const compiler = join(root, 'node_modules/typescript/bin/tsc')

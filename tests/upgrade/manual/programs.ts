@@ -10,8 +10,8 @@ import { temporaryFolder } from '../../support/files.ts'
 import { checkSteps, installed, manual, released } from './released-manual.ts'
 
 const newProject = 'npm pkg set type=module; npm install /path/to/orbitkv.tgz valibot hono ws esbuild'
-const typedGuides = 'cache client durability expiry keyspaces readers records sharing strict transactions watch'
-const printingGuides = `${typedGuides.replace('client ', '')} level orders operating/backup`
+const printingGuides =
+  'bundling expiry keyspaces opening records store tenants transactions watch orders operating/backup'
 
 const webVisitor = `import { once } from 'node:events'
 import { createServer } from 'node:http'
@@ -55,7 +55,7 @@ async function saveProject(reader: Walkthrough, page: string): Promise<void> {
 
 async function checkFirstProgram(reader: Walkthrough, page: string): Promise<void> {
   await reader.run(newProject)
-  const [program] = blocksOf(page, 'ts')
+  const program = blocksOf(page, 'ts').find((block) => block.startsWith('import '))!
   save(reader, 'example.ts', program)
   assert.equal(await reader.run('node example.ts'), printedBy(page.slice(page.indexOf(program))))
 }
@@ -67,9 +67,7 @@ released('the balances of docs/orders.md', (reader, read) =>
   checkFirstProgram(reader, section(read('docs/orders.md'), 'Balances')),
 )
 
-released('the type samples', async (_, read, t) =>
-  checkSampleTypes(installed, temporaryFolder(t).path, read, typedGuides.split(' ')),
-)
+released('the type samples', async (_, read, t) => checkSampleTypes(installed, temporaryFolder(t).path, read))
 
 released('the README', (reader, read) =>
   reader.follow(read('README.md').replace(/^```sh\n(npm start|npx orbit cluster dev)[\s\S]*?^```$/gm, '')),
@@ -89,7 +87,7 @@ released('the shop of docs/operating/server.md, and its revocation', async (read
   const readAsShop = reader.localize('curl -sS -u "shop:$(cat shop.password)" http://127.0.0.1:8080/v1/kv/shop:name')
   await reader.follow(section(page, 'Example: a server for a shop'))
   assert.equal(await reader.run(readAsShop), 'Corner Tea')
-  await reader.follow(section(page, 'Revoking access'))
+  await reader.follow(section(read('docs/operating/users.md'), 'Revoking access'))
   assert.match(await reader.run(readAsShop), /"status":401/)
 })
 
