@@ -250,13 +250,13 @@ test('the surroundings of a cluster change', { skip }, async (t) => {
     ],
     [
       {
-        what: 'a node returns under another host name, and then advertises a wrong address',
+        what: 'a node returns under another id, and then advertises a wrong address',
         async change() {
           await nodes[2].kill('SIGTERM')
           const renamed = await orbit(['serve', '--data', nodes[2].data, '--redis-port', '0', '--metrics-port', '0'], {
-            env: nodes[2].env,
+            env: { ...nodes[2].env, ORBIT_NODE_ID: 'other' },
           })
-          assert.match(renamed.stderr, /set node\.id to n3/)
+          assert.match(renamed.stderr, /unset node\.id, or set it to n3/)
           await restart(nodes[2], { ORBIT_CLUSTER_ADVERTISE: '127.0.0.2' })
         },
         problem: {
