@@ -49,12 +49,21 @@ async function sendAll(client: Client, pipeline: readonly Command[]): Promise<un
 async function play(turns: readonly Turn[], connect: () => Client, plain: Redis): Promise<string[]> {
   const [subscriber, ...clients] = Array.from({ length: clientCount + 1 }, connect)
   const [lines, heard]: string[][] = [[], []]
+  const listeners: Redis[] = []
   try {
-    await Promise.all(clients.map((client) => client.ping()))
+    await Promise.all([subscriber, ...clients].map((client) => client.ping()))
     await plain.flushall()
     await clients[0].config('SET', 'notify-keyspace-events', 'KA')
-    subscriber.on('pmessage', (_: string, channel: string, message: string) => heard.push(`${channel} ${message}`))
-    await subscriber.psubscribe('*')
+    // As in Redis Cluster, a message reaches every master, and a notification only that of its key.
+    const masters = subscriber instanceof Redis ? [subscriber] : subscriber.nodes('master')
+    listeners.push(...masters.map(({ options }) => new Redis(options.port!, options.host!)))
+    for (const client of [subscriber, ...listeners]) {
+      const isListener = client !== subscriber
+      client.on('pmessage', (_: string, channel: string, message: string) => {
+        if (channel.startsWith('__key') === isListener) heard.push(`${channel} ${message}`)
+      })
+      await client.psubscribe(isListener ? '__key*' : '*')
+    }
     for (const { client, pipeline, blocked } of turns) {
       const waiting = blocked && send(clients[(client + 1) % clientCount], blocked)
       if (waiting) await eventually(async () => (await plain.info('clients')).includes('blocked_clients:1'))
@@ -71,7 +80,7 @@ async function play(turns: readonly Turn[], connect: () => Client, plain: Redis)
     await eventually(() => heard.filter((line) => line === 'end end').length === clientCount + 1)
     return [...lines, ...heard.sort()]
   } finally {
-    for (const client of [subscriber, ...clients]) client.disconnect()
+    for (const client of [subscriber, ...listeners, ...clients]) client.disconnect()
   }
 }
 
