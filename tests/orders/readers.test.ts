@@ -137,7 +137,8 @@ test('a misspelt option is refused', async (t) => {
   await assert.rejects(orders.execute([placement('a')], wrong('together')), refusal)
   await assert.rejects(orders.depth('BTC', 1, wrong('eventual')), refusal)
   await assert.rejects(orders.listOpen({ user: 'ann' }, wrong('eventual')), refusal)
-  await orders.place({ ...placement('a'), ...wrong('reportID') })
+  await assert.rejects(orders.place({ ...placement('a'), ...wrong('reportID') }), { code: 'orders.bad_request' })
+  await orders.place(placement('a'))
   const fill = { type: 'fill', ...first, quantity: '0.5' } as const
   for (const name of ['reportID', 'report_id', 'alowLate']) {
     const misspelt = { ...fill, ...wrong(name) }
