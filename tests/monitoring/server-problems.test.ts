@@ -70,7 +70,9 @@ test('a slow, hung or failed disk', { skip: noPromtool || noSickDisk }, async (t
     const slow = await eventually(async () => {
       await Promise.all(['a', 'b'].map((key) => server.redis.set(key, 'v')))
       const series = await server.metrics()
-      return highest(series, /^orbit_node_problem.*disk-slow/) > 0 ? series : undefined
+      // A scrape can see the problem before the periodic check has logged it.
+      const isLogged = server.run.stderr.includes('kind=disk-slow')
+      return isLogged && highest(series, /^orbit_node_problem.*disk-slow/) > 0 ? series : undefined
     })
     assert.match((await server.status()).join(': '), /^degraded: its disk is slow: a sync takes/)
     assert.equal(await server.readiness(), 'ok\n')

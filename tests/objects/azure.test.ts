@@ -105,6 +105,8 @@ test('a managed identity signs in, and uploads name their tier and scope', { ski
   const account = createServer({ key, cert: certificate }, (request, response) => {
     request.resume().on('end', () => {
       if (request.method === 'HEAD') return void response.writeHead(404).end()
+      if (request.method === 'GET' && !request.url!.includes('comp=list'))
+        return void response.writeHead(404, { 'x-ms-error-code': 'BlobNotFound' }).end()
       if (request.method === 'GET')
         return void response
           .writeHead(200, { 'content-type': 'application/xml' })

@@ -146,6 +146,8 @@ export type {
   KeyspaceIndex,
   KeyspaceWatch,
   KeyspaceWatchOptions,
+  MergeCondition,
+  MergeLifetime,
   MigrateOptions,
   Migrating,
   NextPart,

@@ -18,8 +18,7 @@ export interface ErrorSpec {
 
 export type ErrorDetails = Readonly<Record<string, string | number | boolean | undefined>>
 
-type Issues = readonly { readonly path: readonly PropertyKey[]; readonly message: string }[]
-type GivenDetails = Readonly<Record<string, ErrorDetails[string] | Issues>>
+type GivenDetails = Readonly<Record<string, ErrorDetails[string] | OrbitError['details']['issues']>>
 
 /** An error with a stable `code` of the form `area.name`. The codes are listed in docs/errors.md. */
 export class OrbitError extends Error {
@@ -27,7 +26,9 @@ export class OrbitError extends Error {
   readonly code: string
   readonly retry: Retry
   /** `store.invalid_value` also has `issues`, each with the path of its field. */
-  readonly details: ErrorDetails & { readonly issues?: Issues }
+  readonly details: ErrorDetails & {
+    readonly issues?: readonly { readonly path: readonly PropertyKey[]; readonly message: string }[]
+  }
 
   constructor(code: string, spec: ErrorSpec, details: GivenDetails, cause?: unknown) {
     super(fill(spec.text, details), cause === undefined ? undefined : { cause })

@@ -37,6 +37,7 @@ import { Journal } from './journal.ts'
 import { listChanged } from './keys.ts'
 import { isPlainObject, orElse } from './loaded-type.ts'
 import type { LocalInstance } from './local-instance.ts'
+import { assertSettled, migrated } from './migration.ts'
 import { Pauses } from './pauses.ts'
 import { createsActor, PendingEffects, type Selection } from './pending-effects.ts'
 import { isThenable } from './promises.ts'
@@ -188,7 +189,7 @@ export class RunnerTurn implements KeySource {
       this.state = decodeStored(this.load(first?.kind === 'state' ? first : stored).text)
       if (first === undefined && this.complete(this.state, stored)) this.state = decodeStored(this.#loadedText)
       // A run must not fail halfway through its replay.
-      if (first !== undefined) this.#assertSettled(stored)
+      if (first !== undefined) assertSettled(this.instance, stored, this.start.method)
       if (run !== undefined) this.#journal = new Journal(this)
       const code = isHook ? type.hook(method) : type.method(method)
       const recorded = run?.observations.find(({ kind }) => kind === 'args')
@@ -523,7 +524,7 @@ export class RunnerTurn implements KeySource {
     // Copy a new or migrated state by encoding it, in case the user's function returns the same object each time.
     if (stored === undefined) this.#loadedText = type.encode(type.definition.state(actor.id), 'the state')
     else if (stored.version === type.version) this.#loadedText = stored.text
-    else this.#loadedText = this.#migrate(stored)
+    else this.#loadedText = migrated(this.instance, stored, this.start.method)
     return this.loaded
   }
 
@@ -532,7 +533,7 @@ export class RunnerTurn implements KeySource {
     const { type, actor } = this.instance
     const removed = stored?.removed
     const isLacking = stored && this.instance.missingIn(state).some((name) => !removed?.includes(name))
-    if (isLacking) this.#assertSettled(stored)
+    if (isLacking) assertSettled(this.instance, stored, this.start.method)
     const whole =
       isLacking && removed ? type.encode(type.complete(actor.id, state, removed), 'the state') : this.#loadedText
     const text = type.definition.schema === undefined ? whole : orElse(() => this.instance.conform(whole), whole)
@@ -540,26 +541,6 @@ export class RunnerTurn implements KeySource {
     this.#loadedText = text
     this.#storedVersion &&= 0
     return true
-  }
-
-  /** It migrates anew, since the loaded text has lost the properties that a migration has made undefined. */
-  #assertSettled(stored: StoredState | undefined): void {
-    if (stored === undefined || stored.removed !== undefined) return
-    const { type, actor } = this.instance
-    try {
-      type.assertSettled(actor.id, type.migrate(actor.id, stored.version, stored.text))
-    } catch (error) {
-      throw migrationFailureOf(error, actor, this.start.method)
-    }
-  }
-
-  #migrate({ version, text }: StoredState): string {
-    const { type, actor } = this.instance
-    try {
-      return type.encode(type.migrate(actor.id, version, text), 'the migrated state')
-    } catch (error) {
-      throw migrationFailureOf(error, actor, this.start.method)
-    }
   }
 
   #stateToStore(isStored: boolean, effects: Effects | undefined): string | undefined {
